@@ -2,7 +2,7 @@
 
 use crate::lab::{Answer, Lab};
 use crate::record::{Service, Stream};
-use crate::workloads::{Context, NAMESPACE, asker_said, page, vip};
+use crate::workloads::{Context, NAMESPACE, asker_said, outside, page, vip};
 use anyhow::{Result, bail, ensure};
 use http::Method;
 use serde_json::{Value, json};
@@ -24,6 +24,8 @@ enum Thing {
     Web(&'static str),
     /// A pod on a node asks.
     Asks(&'static str, Stream),
+    /// A client outside asks.
+    Outside(Stream),
     Job,
     Cli,
 }
@@ -38,6 +40,7 @@ impl Thing {
             Self::Available(kind, name, ..) => format!("{kind} {name} is whole"),
             Self::Web(node) => format!("the web answers through {node}"),
             Self::Asks(node, stream) => format!("{} from a pod on {node}", stream.name()),
+            Self::Outside(way) => way.name().to_owned(),
             Self::Job => "a job runs to its end".to_owned(),
             Self::Cli => "raftsman get pods".to_owned(),
         }
@@ -77,6 +80,7 @@ impl Thing {
             }
             Self::Web(node) => page(&c.web(node)?).await,
             Self::Asks(node, stream) => asked(c, node, *stream, healed),
+            Self::Outside(way) => outside::works(c, *way).await,
             Self::Job => {
                 let all = format!("/apis/batch/v1/namespaces/{NAMESPACE}/jobs");
                 match c.any(&format!("{all}/service")).await {
@@ -154,6 +158,7 @@ fn things(c: &Context) -> Vec<Thing> {
     things.push(Thing::Available("statefulset", "member", "readyReplicas", 3));
     things.push(Thing::Available("statefulset", "owner", "readyReplicas", 2));
     things.extend([Thing::Job, Thing::Cli]);
+    things.extend(outside::WAYS.map(Thing::Outside));
     for node in c.cluster.nodes() {
         things.extend([Thing::Web(node), Thing::Asks(node, Stream::ClusterIp), Thing::Asks(node, Stream::Dns)]);
     }

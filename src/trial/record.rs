@@ -18,6 +18,10 @@ pub enum Stream {
     ClusterIp,
     /// HTTP from a pod by a Service's name.
     Dns,
+    /// HTTP to a load balancer's address.
+    Balancer,
+    /// HTTP by an Ingress, through the proxy's own load balancer.
+    Ingress,
     /// A user's command through the virtual address.
     Kubectl,
     /// A command of our own CLI, which knows all masters.
@@ -30,8 +34,18 @@ pub enum Stream {
 
 impl Stream {
     /// Those of our own tests' workloads.
-    pub const ALL: [Self; 8] =
-        [Self::Write, Self::Read, Self::Vip, Self::NodePort, Self::ClusterIp, Self::Dns, Self::Kubectl, Self::Cli];
+    pub const ALL: [Self; 10] = [
+        Self::Write,
+        Self::Read,
+        Self::Vip,
+        Self::NodePort,
+        Self::ClusterIp,
+        Self::Dns,
+        Self::Balancer,
+        Self::Ingress,
+        Self::Kubectl,
+        Self::Cli,
+    ];
 
     /// Its name.
     pub fn name(self) -> &'static str {
@@ -41,6 +55,8 @@ impl Stream {
             Self::NodePort => "HTTP by NodePort",
             Self::ClusterIp => "HTTP by ClusterIP",
             Self::Dns => "HTTP by DNS name",
+            Self::Balancer => "HTTP by load balancer",
+            Self::Ingress => "HTTP by Ingress",
             Self::Kubectl => "kubectl",
             Self::Cli => "our CLI",
             Self::Vip => "writes by virtual address",
@@ -51,6 +67,11 @@ impl Stream {
     /// Whoever leads answers it, and nobody else.
     pub fn is_virtual(self) -> bool {
         matches!(self, Self::Kubectl | Self::Vip)
+    }
+
+    /// Whichever node announces its address is asked.
+    pub fn is_balanced(self) -> bool {
+        matches!(self, Self::Balancer | Self::Ingress)
     }
 
     /// Pods ask.
@@ -231,6 +252,19 @@ pub struct Line {
     pub word: String,
 }
 
+/// A pod's try at a port that a network policy guards.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Knock {
+    /// When.
+    pub at: Duration,
+    /// The pod's node.
+    pub node: String,
+    /// The policy names the pod.
+    pub named: bool,
+    /// It was answered.
+    pub answered: bool,
+}
+
 /// A Job as it ended.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct JobEnd {
@@ -329,6 +363,8 @@ pub struct Record {
     pub targets: Vec<Target>,
     /// What pods wrote, by file.
     pub diaries: BTreeMap<String, Vec<Line>>,
+    /// Tries at a guarded port.
+    pub knocks: Vec<Knock>,
     /// Jobs.
     pub jobs: Vec<JobEnd>,
     /// New things asked for when leaders were hit.

@@ -7,6 +7,7 @@ mod faults;
 mod followed;
 mod gaps;
 mod given_away;
+mod guarded;
 mod identities;
 mod jobs;
 mod kept;
@@ -37,7 +38,7 @@ pub trait Verdict: Sync {
 /// All of them, judged.
 pub fn judge(record: &Record) -> Vec<Judged> {
     let mut all = shared::judge(record);
-    let own: [&dyn Verdict; 20] = [
+    let own: [&dyn Verdict; 21] = [
         &watched::Watched,
         &followed::OnAndOn,
         &identities::Identities,
@@ -46,6 +47,7 @@ pub fn judge(record: &Record) -> Vec<Judged> {
         &jobs::Jobs,
         &deployment::Deployment,
         &undisturbed::Undisturbed,
+        &guarded::Guarded,
         &excused::Excused,
         &gaps::Answered,
         &gaps::Slow,

@@ -157,6 +157,7 @@ fn good() -> Record {
                 ended: None,
             },
         ],
+        knocks: [true, false].map(|named| Knock { at: s(1.0), node: "n1".to_owned(), named, answered: named }).into(),
         targets: vec![target, rollout],
         service: vec![Service { what: "nodes".to_owned(), after: Some(s(3.0)), last: String::new() }],
         healed: Some(s(40.0)),

@@ -1,5 +1,6 @@
 //! HTTP through every node's port from outside, and by a Service's address and name from a pod on every node.
 
+use super::policy::GUARDED;
 use super::{Context, Diary, NAMESPACE, Workload, setup};
 use crate::record::{Request, Stream};
 use crate::steps::BUSYBOX;
@@ -42,7 +43,7 @@ kind: Service
 metadata: {{name: web}}
 spec: {{type: NodePort, selector: {{app: web}}, ports: [{{port: 80, targetPort: 8080, nodePort: {PORT}}}]}}
 "#,
-        setup::web()
+        setup::web_beside(&format!("httpd -p {GUARDED} -h /www;"))
     )
 }
 
@@ -99,6 +100,22 @@ pub(crate) async fn page(address: &str) -> Result<()> {
     tokio::time::timeout(PATIENCE, ask).await.with_context(|| format!("no answer within {} s", PATIENCE.as_secs()))?
 }
 
+/// Asks at an address until it is over, side by side: one that waits in vain must not hide when the others are answered again.
+pub(super) async fn steadily(c: &Context, stream: Stream, through: &'static str, address: &str) {
+    let mut open = tokio::task::JoinSet::new();
+    while !c.over() {
+        let (context, address) = (c.clone(), address.to_owned());
+        open.spawn(async move {
+            let at = context.now();
+            let error = page(&address).await.err().map(|error| format!("{error:#}"));
+            context.asked(stream, through, at, error);
+        });
+        c.pause(EVERY).await;
+        while open.try_join_next().is_some() {}
+    }
+    while open.join_next().await.is_some() {}
+}
+
 /// `ip END ok` or `dns END failed WHY`, by a pod.
 fn request(node: &str, at: Duration, word: &str, offset: Duration) -> Option<Request> {
     let mut words = word.splitn(4, ' ');
@@ -134,20 +151,7 @@ impl Workload for Http {
 
     async fn run(&self, c: &Context) -> Result<()> {
         let node = |node: &'static str| async move {
-            let address = c.web(node)?;
-            // Side by side: one that waits in vain must not hide when the others are answered again.
-            let mut open = tokio::task::JoinSet::new();
-            while !c.over() {
-                let (context, address) = (c.clone(), address.clone());
-                open.spawn(async move {
-                    let at = context.now();
-                    let error = page(&address).await.err().map(|error| format!("{error:#}"));
-                    context.asked(Stream::NodePort, node, at, error);
-                });
-                c.pause(EVERY).await;
-                while open.try_join_next().is_some() {}
-            }
-            while open.join_next().await.is_some() {}
+            steadily(c, Stream::NodePort, node, &c.web(node)?).await;
             Ok(())
         };
         futures::future::join_all(c.cluster.nodes().map(node)).await.into_iter().collect()

@@ -7,8 +7,10 @@ mod follow;
 mod http;
 mod jobs;
 mod leaders;
+pub(crate) mod outside;
 mod person;
 mod pods;
+mod policy;
 mod registers;
 mod setup;
 mod stateful_set;
@@ -66,6 +68,8 @@ pub fn all(diary: &Diary) -> Vec<Arc<dyn Workload>> {
         Arc::new(watchers::Watchers),
         Arc::new(pods::Pods),
         Arc::new(http::Http),
+        Arc::new(policy::Policy),
+        Arc::new(outside::Outside),
         Arc::new(deployment::Deployment),
         Arc::new(stateful_set::StatefulSet::members(diary)),
         Arc::new(stateful_set::StatefulSet::owners(diary)),

@@ -52,9 +52,21 @@ impl<'a> Excuses<'a> {
         if request.stream.is_api() {
             return self.api(request.stream, &request.through, at, until);
         }
+        if request.stream.is_balanced() {
+            return self.pods("", at, until).or_else(|| self.announcer(at, until));
+        }
         let through = &request.through;
         let asker = || self.asker(through, at, until).filter(|_| request.stream.is_from_pods());
         self.pods(through, at, until).or_else(asker).or_else(|| self.unruled(through, at, until))
+    }
+
+    /// A node that works by halves may go on announcing an address; one that says nothing has lost it after a moment.
+    fn announcer(&self, at: Duration, until: Duration) -> Option<&'a Span> {
+        let after = |from: Duration, to: Duration| within(at, until, from, to.saturating_add(SETTLE_PODS));
+        self.each().filter(|span| span.touch.pods || span.touch.silent).find(|span| match span.silences {
+            true => after(span.begun, span.from) || after(span.until.unwrap_or(Duration::MAX), over(span)),
+            false => after(span.begun, over(span)),
+        })
     }
 
     /// The pod that asks may have been hit itself.
@@ -244,6 +256,17 @@ mod tests {
         let at = |stream, through| excused(vec![paused.clone()], stream, through, 125).is_some();
         assert!(at(Stream::ClusterIp, "n1") && at(Stream::Dns, "n1"));
         assert!(!at(Stream::NodePort, "n1") && !at(Stream::ClusterIp, "n2"));
+    }
+
+    #[test]
+    fn a_load_balancer_must_leave_a_node_that_is_gone_and_may_stay_on_one_that_is_slow() {
+        let at = |silences, at| {
+            let fault = Span { silences, ..span("n1", 100, 190) };
+            excused(vec![fault], Stream::Ingress, "", at).is_some()
+        };
+        assert!(at(true, 105) && !at(true, 130) && at(true, 195) && !at(true, 220));
+        assert!(at(false, 130) && !at(false, 220));
+        assert_eq!(excused(vec![span("m1", 100, 140)], Stream::Balancer, "", 101), None);
     }
 
     #[test]
