@@ -28,7 +28,6 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-const CGROUP: &str = "/raftsman";
 /// Images come and go without a word; the node's list of them follows within this time.
 const IMAGES: Duration = Duration::from_secs(60);
 /// A report on the node that has not come back as it was said is said again after this.
@@ -87,7 +86,7 @@ impl Agent {
         let (registries, parallel_pulls) = (registries(config)?, config.kubelet.parallel_pulls());
         let images = ImageStore::open(ImageStoreConfig { root, registries, parallel_pulls })?;
         offer_own_image(images.clone()).await;
-        let group = config.cgroup_parent.clone().unwrap_or_else(|| CGROUP.to_owned());
+        let group = config.pods_cgroup().to_owned();
         let promise_page = promise_page(&state);
         let mut resolver = ResolverProgram::new(state.join("names"));
         // Beside the pods' supervisors: it stays when this process ends, as they do.

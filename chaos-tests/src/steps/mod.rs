@@ -47,6 +47,7 @@ mod scheduled;
 mod scheduling;
 mod stateful_set;
 mod storage;
+mod trial;
 mod upgrade;
 mod vip;
 mod watching;
@@ -170,6 +171,7 @@ fn losses() -> Vec<(&'static str, Step)> {
         ("node loss: pods move, the Service forgets the dead", node_loss::moves),
         ("node loss: a node is deleted, and comes back", node_loss::deleted),
         ("load balancer: an address outlives its node", balancer::moves),
+        ("chaos run: machines elsewhere are broken, and come back", trial::elsewhere),
         ("backup: the leader makes them by itself", scheduled::made),
         ("scheduling: profiles, and a server that has a say", profiles::told),
         ("issuer: its user signs in, and the log says what she asked", issuer::signs_in),

@@ -174,6 +174,11 @@ impl HostConfig {
         PerFamily { first: self.address, second: self.second_address }
     }
 
+    /// The cgroup below which its pods live.
+    pub fn pods_cgroup(&self) -> &str {
+        self.cgroup_parent.as_deref().unwrap_or("/raftsman")
+    }
+
     /// This host as a master, if it is one.
     pub fn own_master(&self) -> Option<&MasterAddress> {
         self.masters.iter().find(|master| master.name == self.name)

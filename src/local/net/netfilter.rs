@@ -12,7 +12,14 @@ const ACK: u16 = 0x4;
 /// `NLMSG_ERROR`: a refusal, or, with code 0, an acknowledgement.
 const ANSWER: u16 = 2;
 const NESTED: u16 = 0x8000;
+/// `NFPROTO_IPV4` and `NFPROTO_NETDEV`.
 const FAMILY_IP: u8 = 2;
+pub const FAMILY_NETDEV: u8 = 5;
+/// `NFT_MSG_*`.
+pub const NEW_TABLE: u16 = 0;
+pub const NEW_CHAIN: u16 = 3;
+/// `NLM_F_CREATE`.
+pub const CREATE: u16 = 0x400;
 /// Length, type, flags, sequence and sender.
 const HEADER: usize = 16;
 
@@ -54,40 +61,45 @@ pub struct Message {
 
 /// Asks one thing.
 pub fn ask(message: &Message) -> io::Result<()> {
-    exchange(&frame((NFTABLES << 8) | message.kind, message.flags | ACK, 0, &message.body))
+    exchange(&frame(FAMILY_IP, (NFTABLES << 8) | message.kind, message.flags | ACK, 0, &message.body)).map(drop)
 }
 
 /// Carries out all or none.
 pub fn commit(messages: &[Message]) -> io::Result<()> {
-    let mut batch = frame(BATCH_BEGIN, 0, NFTABLES, &[]);
+    commit_in(FAMILY_IP, messages).map(drop)
+}
+
+/// The same in any family. The socket owns the tables that were made with that flag.
+pub fn commit_in(family: u8, messages: &[Message]) -> io::Result<Socket> {
+    let mut batch = frame(family, BATCH_BEGIN, 0, NFTABLES, &[]);
     for (at, message) in messages.iter().enumerate() {
         let ack = if at + 1 == messages.len() { ACK } else { 0 };
-        batch.extend(frame((NFTABLES << 8) | message.kind, message.flags | ack, 0, &message.body));
+        batch.extend(frame(family, (NFTABLES << 8) | message.kind, message.flags | ack, 0, &message.body));
     }
-    batch.extend(frame(BATCH_END, 0, NFTABLES, &[]));
+    batch.extend(frame(family, BATCH_END, 0, NFTABLES, &[]));
     exchange(&batch)
 }
 
-fn frame(kind: u16, flags: u16, resource: u16, body: &[u8]) -> Vec<u8> {
+fn frame(family: u8, kind: u16, flags: u16, resource: u16, body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER + 4 + body.len());
     bytes.extend(((HEADER + 4 + body.len()) as u32).to_ne_bytes());
     bytes.extend(kind.to_ne_bytes());
     bytes.extend((REQUEST | flags).to_ne_bytes());
     bytes.extend([0; 8]);
     // nfgenmsg: family, version, resource.
-    bytes.extend([FAMILY_IP, 0]);
+    bytes.extend([family, 0]);
     bytes.extend(resource.to_be_bytes());
     bytes.extend(body);
     bytes
 }
 
 /// Sends, and waits for the acknowledgement or the first refusal.
-fn exchange(bytes: &[u8]) -> io::Result<()> {
+fn exchange(bytes: &[u8]) -> io::Result<Socket> {
     let socket = Socket::new(NETLINK_NETFILTER)?;
     socket.send_to(bytes, &SocketAddr::new(0, 0), 0)?;
     loop {
         if let Some(code) = answer(&socket.recv_from_full()?.0)? {
-            return if code == 0 { Ok(()) } else { Err(io::Error::from_raw_os_error(code.saturating_neg())) };
+            return if code == 0 { Ok(socket) } else { Err(io::Error::from_raw_os_error(code.saturating_neg())) };
         }
     }
 }
@@ -118,10 +130,10 @@ mod tests {
 
     #[test]
     fn answers_are_told_from_the_rest() {
-        let mut message = frame(ANSWER, 0, 0, &[]);
+        let mut message = frame(FAMILY_IP, ANSWER, 0, 0, &[]);
         message[HEADER..].copy_from_slice(&(-2i32).to_ne_bytes());
         assert_eq!(answer(&message).unwrap(), Some(-2));
-        assert_eq!(answer(&frame(5, 0, 0, &[])).unwrap(), None);
+        assert_eq!(answer(&frame(FAMILY_IP, 5, 0, 0, &[])).unwrap(), None);
         assert!(answer(&message[..17]).is_err() && answer(&[]).is_err());
     }
 }

@@ -3,7 +3,7 @@
 //! Docker and ufw have iptables drop what is forwarded, and between the hosts too where bridges are filtered: the cluster's bridge is
 //! let through there. What other firewalls drop they go on dropping; that is said.
 
-use crate::net::netfilter::{Message, ask, attribute, commit, nested, number, text};
+use crate::net::netfilter::{CREATE, Message, NEW_CHAIN, NEW_TABLE, ask, attribute, commit, nested, number, text};
 use crate::plan::LocalCluster;
 use anyhow::Context;
 use ipnet::Ipv4Net;
@@ -14,13 +14,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 /// `NFT_MSG_*`.
-const NEW_TABLE: u16 = 0;
 const GET_TABLE: u16 = 1;
 const DELETE_TABLE: u16 = 2;
-const NEW_CHAIN: u16 = 3;
 const NEW_RULE: u16 = 6;
-/// `NLM_F_CREATE` and `NLM_F_APPEND`.
-const CREATE: u16 = 0x400;
+/// `NLM_F_APPEND`.
 const APPEND: u16 = 0x800;
 const CHAIN: &str = "postrouting";
 /// `NF_INET_POST_ROUTING` and the priority at which sources are translated.

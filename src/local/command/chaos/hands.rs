@@ -1,6 +1,8 @@
 //! Does to a cluster what a schedule names, and undoes it.
 
 use super::budgets::forbid;
+use super::strike::Blow;
+use super::via::{Struck, Via};
 use crate::command::progress::Progress;
 use crate::command::{heal, members, wait};
 use crate::host::HostProcess;
@@ -10,6 +12,7 @@ use anyhow::{Context, bail};
 use http::Method;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use raftsman_api::config::Role;
 use raftsman_cli::connect::Cluster;
 use raftsman_cli::members::ask;
 use raftsman_trial::record::Touch;
@@ -21,10 +24,31 @@ use std::time::Duration;
 /// Hosts that were started again are at work by then, also on a machine that has too much to do.
 const PATIENCE: Duration = Duration::from_secs(180);
 
+/// How a cluster's hosts are got at.
+pub enum Reach {
+    /// They are on this machine.
+    Here(Box<LocalCluster>),
+    /// By a command of the user's.
+    Via(Via),
+    /// Not at all: there is only the API.
+    Api,
+}
+
+impl Reach {
+    /// The nodes that can be hit.
+    pub fn nodes(&self) -> Vec<String> {
+        match self {
+            Self::Here(cluster) => cluster.of(Role::Node).map(|host| host.name.clone()).collect(),
+            Self::Via(via) => via.nodes.clone(),
+            Self::Api => Vec::new(),
+        }
+    }
+}
+
 /// What faults are done with.
 pub struct Hands<'a> {
-    /// The cluster's hosts, if it is on this machine.
-    pub here: Option<&'a LocalCluster>,
+    /// The cluster's hosts.
+    pub reach: &'a Reach,
     /// Its API.
     pub api: &'a Cluster,
     /// Nodes go whatever disruption budgets say.
@@ -130,7 +154,7 @@ impl Hands<'_> {
 
     /// Why a node is to stay: its pods are needed.
     async fn spared(&self, host: &str) -> anyhow::Result<Option<String>> {
-        if self.regardless || host.starts_with('m') {
+        if self.regardless {
             return Ok(None);
         }
         let pods: Vec<Pod> =
@@ -140,14 +164,26 @@ impl Hands<'_> {
     }
 
     fn cluster(&self) -> anyhow::Result<&LocalCluster> {
-        self.here.context("the hosts of a cluster that is not on this machine are out of reach")
+        match self.reach {
+            Reach::Here(cluster) => Ok(cluster),
+            Reach::Via(_) | Reach::Api => bail!("the hosts of a cluster that is not on this machine are out of reach"),
+        }
     }
 
-    /// Does it.
+    /// Does it; another machine is told how long it is to last, and what goes on there is given.
     ///
     /// # Errors
     /// It could not be done.
-    pub async fn strike(&self, hit: &Hit) -> anyhow::Result<()> {
+    pub async fn strike(&self, hit: &Hit, length: Duration) -> anyhow::Result<Option<Struck>> {
+        match (self.reach, hit) {
+            (Reach::Via(via), Hit::Process(host)) => via.strike(host, Blow::Kill, length).await.map(Some),
+            (Reach::Via(via), Hit::Host(host)) => via.strike(host, Blow::Loss, length).await.map(Some),
+            (Reach::Via(via), Hit::Link(host)) => via.strike(host, Blow::Cut, length).await.map(Some),
+            _ => self.strike_from_here(hit).await.map(|()| None),
+        }
+    }
+
+    async fn strike_from_here(&self, hit: &Hit) -> anyhow::Result<()> {
         match hit {
             Hit::Process(host) => {
                 let cluster = self.cluster()?;
@@ -178,7 +214,10 @@ impl Hands<'_> {
     ///
     /// # Errors
     /// It could not be undone.
-    pub async fn mend(&self, hit: &Hit) -> anyhow::Result<()> {
+    pub async fn mend(&self, hit: &Hit, elsewhere: Option<Struck>) -> anyhow::Result<()> {
+        if let Some(struck) = elsewhere {
+            return struck.end().await;
+        }
         match hit {
             Hit::Process(host) | Hit::Host(host) => {
                 let (cluster, namespaces) = (self.cluster()?, Namespaces::default());
@@ -196,7 +235,11 @@ impl Hands<'_> {
     /// # Errors
     /// Who is not.
     pub async fn whole(&self) -> anyhow::Result<()> {
-        let Some(cluster) = self.here else { return Ok(()) };
+        let cluster = match self.reach {
+            Reach::Here(cluster) => cluster,
+            Reach::Via(via) => return via.whole(self.api, PATIENCE).await,
+            Reach::Api => return Ok(()),
+        };
         let (namespaces, progress) = (Namespaces::default(), Progress::new());
         wait::masters(cluster, self.api, &namespaces, PATIENCE, &progress).await?;
         wait::nodes(cluster, self.api, &namespaces, PATIENCE, &progress).await

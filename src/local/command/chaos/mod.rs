@@ -6,6 +6,8 @@ mod judge;
 mod kinds;
 mod probe;
 mod run;
+mod strike;
+mod via;
 mod watch;
 
 use crate::command::Chosen;
@@ -32,6 +34,8 @@ enum ChaosCommand {
     /// Kill masters, nodes and pods one after the other while an application is asked all the time; fails if it was answered
     /// less often than asked for, so that it can be a step of any CI
     Run(Box<RunOptions>),
+    /// Do one fault to this machine, which ends by itself (used by `chaos run --via`)
+    Strike(strike::StrikeOptions),
 }
 
 /// How.
@@ -67,6 +71,10 @@ pub(super) struct RunOptions {
     /// Take nodes away also where a disruption budget says that their pods are needed
     #[arg(long)]
     ignore_budgets: bool,
+    /// Break the machines of a cluster that is elsewhere, by this way to run a command as root on each: 'ssh root@{address}'
+    /// or 'ssh {name} sudo' [default: only what the API allows]
+    #[arg(long, value_name = "COMMAND", value_parser = via::Template::parse)]
+    via: Option<via::Template>,
     /// The page that tells of it
     #[arg(long, value_name = "FILE", default_value = "raftsman-chaos.html")]
     report: PathBuf,
@@ -77,6 +85,8 @@ pub(super) struct RunOptions {
 /// # Errors
 /// It could not begin.
 pub async fn run(options: &ChaosOptions) -> anyhow::Result<ExitCode> {
-    let ChaosCommand::Run(how) = &options.command;
-    run::run(&options.chosen, how).await
+    match &options.command {
+        ChaosCommand::Run(how) => run::run(&options.chosen, how).await,
+        ChaosCommand::Strike(how) => strike::run(how).await.map(|()| ExitCode::SUCCESS),
+    }
 }

@@ -1,15 +1,15 @@
 //! A run from its beginning to its end.
 
 use super::RunOptions;
-use super::hands::{Hands, Hit};
+use super::hands::{Hands, Hit, Reach};
 use super::judge::judge;
 use super::kinds::{Kind, Mixture};
 use super::probe::Probe;
+use super::via::Via;
 use super::watch::{answers, leaders};
 use crate::command::{Chosen, Meaning, Place, members, preflight, wait};
 use crate::plan::LocalCluster;
 use anyhow::{Context, bail};
-use raftsman_api::config::Role;
 use raftsman_cli::apply::apply_text;
 use raftsman_cli::connect::Cluster;
 use raftsman_cli::kubeconfig::Target;
@@ -38,7 +38,12 @@ pub(super) async fn run(chosen: &Chosen, options: &RunOptions) -> anyhow::Result
         None => Cluster::open(&target).await?,
     };
     let names: BTreeMap<u64, String> = rows(&api.read(PATH).await?).into_iter().map(|row| (row.id, row.name)).collect();
-    let schedule = schedule(options, here.as_ref(), &names)?;
+    let reach = match (&options.via, here) {
+        (Some(template), _) => Reach::Via(Via::open(template, &api).await?),
+        (None, Some(cluster)) => Reach::Here(Box::new(cluster)),
+        (None, None) => Reach::Api,
+    };
+    let schedule = schedule(options, &reach, &names)?;
     for file in &options.filename {
         apply_text(&api, file, &text(file)?).await?;
     }
@@ -47,7 +52,7 @@ pub(super) async fn run(chosen: &Chosen, options: &RunOptions) -> anyhow::Result
     for (name, probe) in &probes {
         first_answer(name, probe).await?;
     }
-    let hands = Hands { here: here.as_ref(), api: &api, regardless: options.ignore_budgets };
+    let hands = Hands { reach: &reach, api: &api, regardless: options.ignore_budgets };
     let record = watched(&hands, &names, probes, &schedule).await?;
     let judged = judge(&record, options.answered);
     let model = Model::new(&record, &schedule, &judged, again(std::env::args(), schedule.seed));
@@ -73,29 +78,25 @@ fn text(file: &str) -> anyhow::Result<String> {
 }
 
 /// What is to be done, to whom there is.
-fn schedule(
-    options: &RunOptions,
-    here: Option<&LocalCluster>,
-    masters: &BTreeMap<u64, String>,
-) -> anyhow::Result<Schedule> {
+fn schedule(options: &RunOptions, reach: &Reach, masters: &BTreeMap<u64, String>) -> anyhow::Result<Schedule> {
     // With fewer, the cluster stands still while one is away: no application is tried by that.
     let several = masters.len() > 2;
-    let fits = |kind: &Kind| {
-        (here.is_some() || kind.by_api()) && (several || !matches!(kind, Kind::MasterLoss | Kind::LeaderTransfer))
-    };
+    let reached = |kind: &Kind| kind.by_api() || !matches!(reach, Reach::Api);
+    let fits = |kind: &Kind| reached(kind) && (several || !matches!(kind, Kind::MasterLoss | Kind::LeaderTransfer));
     let kinds = match options.fault.as_slice() {
         [] => Kind::ALL.into_iter().filter(fits).collect(),
         named => named.to_vec(),
     };
-    if let Some(kind) = kinds.iter().find(|kind| here.is_none() && !kind.by_api()) {
+    if let Some(kind) = kinds.iter().find(|kind| !reached(kind)) {
         let reachable: Vec<String> = Kind::ALL.into_iter().filter(|kind| kind.by_api()).map(Kind::word).collect();
         bail!(
-            "--fault {}: the hosts of a cluster that is not on this machine are out of reach; there are {}",
+            "--fault {}: the cluster is not on this machine, so say how its hosts are reached, as --via 'ssh root@{{address}}'; \
+             without that there are {}",
             kind.word(),
             reachable.join(" and ")
         );
     }
-    let nodes = here.into_iter().flat_map(|cluster| cluster.of(Role::Node)).map(|host| host.name.clone()).collect();
+    let nodes = reach.nodes();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let masters = masters.values().cloned().collect();
     let (length, lasting, every) = (options.length, options.lasting, options.every);
@@ -204,12 +205,16 @@ async fn one(
     (span.hit, span.silences) = (span.touch.hosts.clone(), step.fault.silences());
     let mark = if span.leader { " (the leader)" } else { "" };
     raftsman_cli::outln!("{:6.1} s  {}{mark}", now.as_secs_f64(), span.what);
-    let struck = hands.strike(&hit).await;
+    let length = Duration::from_millis(step.for_ms);
+    let (struck, elsewhere) = match hands.strike(&hit, length).await {
+        Ok(elsewhere) => (Ok(()), elsewhere),
+        Err(error) => (Err(error), None),
+    };
     span.from = begun.elapsed();
     if struck.is_ok() && hit.lasts() {
-        until(begun, now + Duration::from_millis(step.for_ms), stop).await;
+        until(begun, now + length, stop).await;
     }
-    let mended = hands.mend(&hit).await;
+    let mended = hands.mend(&hit, elsewhere).await;
     span.until = Some(begun.elapsed());
     let whole = hands.whole().await;
     span.ready = Some(begun.elapsed());
