@@ -4,6 +4,7 @@
 #   scripts/bench.sh api [FLAGS]                             the Kubernetes API: CPU per request, memory of 10,000 pods
 #   scripts/bench.sh fairness [FLAGS]                        what a user who lists without end leaves another
 #   scripts/bench.sh scheduler [FLAGS]                       pods bound to 5,000 nodes that are only objects
+#   scripts/bench.sh pods [--containerd /usr/bin/containerd] real pods started and removed on a local cluster; as root
 #   scripts/bench.sh proxy [--nginx /usr/sbin/nginx]         the proxy for Ingresses, by wrk, beside nginx
 #   scripts/bench.sh store|failover|quiet|recovery [FLAGS]   this store alone (see raftsman bench --help)
 #   scripts/bench.sh recovery --objects 500000 --load N      a wiped member comes back while N writers go on: none may fail
@@ -12,14 +13,14 @@
 #   scripts/bench.sh etcd failover|quiet|recovery [FLAGS]    the same for the others
 #
 # PROFILE=dist builds for published figures, with the RocksDB that the everyday build has compiled, if there is one; the default
-# is the profile that everything else uses. Nothing is left: no process, and no file but the build and etcd's unpacked package.
+# is the program as up.sh installs it. Nothing is left: no process, and no file but the build, images and etcd's unpacked package.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
 profile=${PROFILE:-dev}
 
 fail() { echo "bench.sh: $*" >&2; exit 1; }
-[ $# -gt 0 ] || fail "what is to be measured? api, fairness, scheduler, proxy, store, failover, quiet, recovery or etcd"
+[ $# -gt 0 ] || fail "what is to be measured? api, fairness, scheduler, pods, proxy, store, failover, quiet, recovery or etcd"
 command -v cargo >/dev/null || fail "cargo is missing: install Rust 1.89 or later (https://rustup.rs)"
 command -v setpriv >/dev/null || fail "setpriv is missing: install util-linux"
 
@@ -50,13 +51,19 @@ else
   shift
 fi
 
+if [ "$what" = pods ]; then
+  images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
+  scripts/images.sh "$images" pause >&2
+  flags=(--image "$images/pause.tar")
+fi
+
 if [ "$profile" != dev ]; then
   # The newest: there is one for each set of features that was ever built. Optimized like any dependency, so it serves.
   rocksdb=$(find "$CARGO_TARGET_DIR"/debug/build -path '*/librocksdb-sys-*/out/librocksdb.a' -printf '%T@ %h\n' 2>/dev/null | sort -n | tail -n 1 | cut -d' ' -f2-)
   [ -z "$rocksdb" ] || export ROCKSDB_LIB_DIR=$rocksdb ROCKSDB_STATIC=1
 fi
 # As a member of the whole workspace, so that features and with them RocksDB's build are everybody's.
-cargo build --quiet --locked --workspace --bin raftsman --profile "$profile"
+cargo --config scripts/optimized.toml build --quiet --locked --workspace --bin raftsman --profile "$profile"
 directory=$profile
 [ "$profile" = dev ] && directory=debug
 exec "$CARGO_TARGET_DIR/$directory/raftsman" bench "$what" "${flags[@]}" "$@"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds OCI image archives from Debian (or Ubuntu) packages, without a container engine and without a registry.
 #
-#   scripts/images.sh [OUTDIR] [NAME...]     NAME: busybox mariadb python tomcat-sample; all of them when none is given
+#   scripts/images.sh [OUTDIR] [NAME...]     NAME: busybox mariadb pause python tomcat-sample; all of them when none is given
 #
 # OUTDIR (default: $RAFTSMAN_IMAGES, else ~/.cache/raftsman/images) gets NAME.tar for each image. An archive whose
 # inputs (packages, this script, the image's own files) have not changed is left as it is.
@@ -12,7 +12,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 out=${1:-${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}}
 [ $# -gt 0 ] && shift
 names=("$@")
-[ ${#names[@]} -gt 0 ] || names=(busybox mariadb python tomcat-sample)
+[ ${#names[@]} -gt 0 ] || names=(busybox mariadb pause python tomcat-sample)
 
 fail() { echo "images.sh: $*" >&2; exit 1; }
 [ "$(id -u)" = 0 ] || fail "must run as root: file owners and chroot need it"
@@ -85,7 +85,7 @@ user() { # user ROOT NAME UID HOME
 packages_of() {
   case $1 in
   # Not busybox-static: it resolves names by glibc modules that a static program cannot count on.
-  busybox) first_of busybox || return ;;
+  busybox | pause) first_of busybox || return ;;
   mariadb)
     echo base-files base-passwd bash coreutils dash sed grep mawk hostname findutils libc-bin tzdata
     first_of mariadb-server-core mariadb-server-core-10.6 || return
@@ -96,7 +96,7 @@ packages_of() {
     echo base-files base-passwd bash coreutils dash sed grep mawk findutils libc-bin tzdata libmariadb-java
     first_of tomcat10 tomcat9 || return
     first_of openjdk-17-jre-headless openjdk-21-jre-headless || return ;;
-  *) fail "no image is named $1 (there are: busybox mariadb python tomcat-sample)" ;;
+  *) fail "no image is named $1 (there are: busybox mariadb pause python tomcat-sample)" ;;
   esac
 }
 
@@ -111,6 +111,7 @@ finish_busybox() {
   printf 'root:x:0:0:root:/root:/bin/sh\nwww-data:x:33:33::/var/www:/bin/sh\nnobody:x:65534:65534::/home:/bin/sh\n' > "$root/etc/passwd"
   printf 'root:x:0:\nwww-data:x:33:\nnogroup:x:65534:\n' > "$root/etc/group"
 }
+finish_pause() { finish_busybox "$1"; }
 finish_mariadb() {
   local root=$1
   user "$root" mysql 999 /var/lib/mysql

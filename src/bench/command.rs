@@ -2,8 +2,8 @@
 
 use crate::member;
 use crate::scenario::{
-    ApiOptions, FailoverOptions, FairnessOptions, ProxyOptions, QuietOptions, RecoveryOptions, SchedulerOptions,
-    StoreOptions, api, failover, fairness, proxy, quiet, recovery, scheduler, store,
+    ApiOptions, FailoverOptions, FairnessOptions, PodsOptions, ProxyOptions, QuietOptions, RecoveryOptions,
+    SchedulerOptions, StoreOptions, api, failover, fairness, pods, proxy, quiet, recovery, scheduler, store,
 };
 use clap::Subcommand;
 use std::path::PathBuf;
@@ -21,6 +21,8 @@ pub enum Command {
     Fairness(FairnessOptions),
     /// Pods bound to thousands of nodes: how many a second, without and with rules about other pods
     Scheduler(SchedulerOptions),
+    /// Pods started and removed on a local cluster: time and processor time, beside containerd if it is named; as root
+    Pods(PodsOptions),
     /// The built-in proxy for Ingresses: requests for each second of processor time, beside nginx if it is named
     Proxy(ProxyOptions),
     /// Kill the leader again and again: time to the next acknowledged write through another member
@@ -51,6 +53,7 @@ pub async fn run(command: Command, urgent: fn(i32, bool)) -> anyhow::Result<Exit
             Command::Api(options) => api(&options).await,
             Command::Fairness(options) => fairness(&options).await,
             Command::Scheduler(options) => scheduler(&options).await,
+            Command::Pods(options) => pods(&options).await,
             Command::Proxy(options) => proxy(&options).await,
             Command::Failover(options) => failover(&options).await,
             Command::Quiet(options) => quiet(&options).await,

@@ -1,9 +1,15 @@
-//! The generated code of the two contracts.
+//! The generated code of the contracts.
 
 /// What members under measurement serve.
 #[allow(missing_docs, clippy::all)]
 pub(crate) mod bench {
     tonic::include_proto!("raftsman.bench.v1");
+}
+
+/// The part of the Container Runtime Interface that is used.
+#[allow(missing_docs, clippy::all)]
+pub(crate) mod cri {
+    tonic::include_proto!("runtime.v1");
 }
 
 /// The part of etcd's API that is used.

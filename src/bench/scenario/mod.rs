@@ -3,6 +3,7 @@
 mod api;
 mod failover;
 mod fairness;
+mod pods;
 mod proxy;
 mod quiet;
 mod recovery;
@@ -15,6 +16,8 @@ pub use failover::FailoverOptions;
 pub(crate) use failover::failover;
 pub use fairness::FairnessOptions;
 pub(crate) use fairness::fairness;
+pub use pods::PodsOptions;
+pub(crate) use pods::pods;
 pub use proxy::ProxyOptions;
 pub(crate) use proxy::proxy;
 pub use quiet::QuietOptions;
