@@ -69,6 +69,26 @@ fn memory_comes_before_disk() {
     );
 }
 
+#[test]
+fn inodes_and_processes_run_short_too() {
+    let hard = texts(&[("nodefs.inodesFree", "5%"), ("pid.available", "10")]);
+    let config = KubeletConfig { eviction_hard: Some(hard), ..KubeletConfig::default() };
+    for (signal, least, condition, resource) in
+        [(Signal::Inodes, 50, Condition::DiskPressure, "inodes"), (Signal::Pids, 10, Condition::PIDPressure, "pids")]
+    {
+        let mut judge = Judge::new(&config);
+        let mut look = |available| judge.look(&[(signal, Seen { available, capacity: 1000 })].into(), Duration::ZERO);
+        assert_eq!(look(least).short, None);
+        let verdict = look(least - 1);
+        assert_eq!(verdict.conditions.into_iter().collect::<Vec<_>>(), [condition]);
+        let uses = |name, used| Candidate { pod: pod(name, 0, json!({})), used: Some(used), containers: Vec::new() };
+        let chosen = first(vec![uses("few", 3), uses("many", 300)], signal).unwrap();
+        assert_eq!(chosen.pod.metadata.name.as_deref(), Some("many"));
+        let told = message(&chosen, &verdict.short.unwrap());
+        assert!(told.contains(&format!("low on resource: {resource}. Threshold quantity: {least},")), "{told}");
+    }
+}
+
 fn pod(name: &str, priority: i32, requests: Value) -> Arc<Pod> {
     let container = json!({"name": "c", "resources": {"requests": requests}});
     let spec = json!({"priority": priority, "containers": [container]});

@@ -155,3 +155,14 @@ async fn the_next_pull_goes_on_where_one_was_given_up() {
     images.pull(&registry.image(), &[]).await.unwrap();
     assert_eq!((registry.asked(" 1000"), registry.asked(&format!("{} 0", longest.0))), (2, 1));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn layers_are_fetched_side_by_side() {
+    let together = Some(std::sync::Barrier::new(2));
+    let registry = Registry::serving(busybox(), Manners { together, ..Manners::default() });
+    let directory = tempfile::tempdir().unwrap();
+    let (images, image) = (store(directory.path()), registry.image());
+    let pull = tokio::time::timeout(std::time::Duration::from_secs(60), images.pull(&image, &[]));
+    pull.await.expect("one layer waits for the other").unwrap();
+    assert_eq!(registry.blobs(), 3, "none was given up and asked for again");
+}

@@ -3,7 +3,7 @@
 use crate::kit::{Image, busybox, hex};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Barrier, Mutex};
 
 /// Who is let in.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,13 +21,15 @@ pub struct Manners {
     pub door: Door,
     /// A connection ends after so many bytes of a blob.
     pub cut: Option<usize>,
+    /// No layer is sent before so many are asked for.
+    pub together: Option<Barrier>,
     pub host: &'static str,
     pub tls: Option<Arc<rustls::ServerConfig>>,
 }
 
 impl Default for Manners {
     fn default() -> Self {
-        Self { door: Door::Open, cut: None, host: "127.0.0.1", tls: None }
+        Self { door: Door::Open, cut: None, together: None, host: "127.0.0.1", tls: None }
     }
 }
 
@@ -142,6 +144,10 @@ impl Content {
         while let Some(request) = read(&mut stream) {
             let asked = format!("{} {} {}", request.method, request.path, request.from);
             self.asked.lock().unwrap().push(asked);
+            let layer = request.path.contains("/blobs/") && !request.path.contains(&self.image.config_digest);
+            if let Some(others) = self.manners.together.as_ref().filter(|_| layer) {
+                others.wait();
+            }
             let (status, headers, body) = self.answer(&request);
             let length = body.len();
             let cut = self.manners.cut.filter(|cut| request.path.contains("/blobs/") && *cut < length);
