@@ -97,7 +97,8 @@ impl Agent {
         make(kubelet.root())?;
         raftsman_runtime::share_mounts(kubelet.root()).map_err(|error| AgentError::file(kubelet.root(), error))?;
         let log_dir = config.log_dir.clone().unwrap_or_else(|| PathBuf::from("/var/log"));
-        let pods = PodsConfig { promise_page, log_dir, ..PodsConfig::new(state, group) };
+        let seccomp_dir = kubelet.root().join("seccomp");
+        let pods = PodsConfig { promise_page, log_dir, seccomp_dir, ..PodsConfig::new(state, group) };
         let pods = LocalPods::new(pods, images.clone()).await?;
         let key_file = Some(config.data_dir.join("node/network-key"));
         let network = LinuxNetwork::new(LinuxConfig { resolver, key_file, ..LinuxConfig::default() }).await?;

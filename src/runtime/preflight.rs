@@ -38,6 +38,12 @@ pub fn old_kernel() -> Option<String> {
     too_old(&sys::missing_calls())
 }
 
+/// Whether pods may have user namespaces on this machine. Whether their file systems map ids shows when they are mounted.
+pub fn has_user_namespaces() -> bool {
+    fs::read_to_string("/proc/sys/user/max_user_namespaces").is_ok_and(|most| most.trim() != "0")
+        && Path::new("/proc/self/ns/user").exists()
+}
+
 fn too_old(calls: &[&str]) -> Option<String> {
     (!calls.is_empty()).then(|| {
         format!(

@@ -35,6 +35,7 @@ mod names;
 mod network;
 mod node;
 mod node_loss;
+mod pod_fields;
 mod poller;
 mod profiles;
 mod promises;
@@ -112,6 +113,8 @@ fn life() -> Vec<(&'static str, Step)> {
         ("masters: a broken manifest is refused whole", bad_input::manifests),
         ("node: a pod runs, logs, exec, describe", node::a_pod),
         ("node: exit codes, restarts, limits, volumes", node::lives),
+        ("pods: users of their own", pod_fields::users),
+        ("pods: runtime classes, full host names, rules for restarts", pod_fields::classes_names_and_rules),
         ("node: an image that is not there", bad_input::images),
         ("node: an image that is private", bad_input::private_images),
         ("node: the agent is killed and no container notices", node::agent_killed),

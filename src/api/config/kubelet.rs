@@ -3,7 +3,7 @@
 use crate::duration;
 use crate::quantity::Quantity;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Signals of eviction, as KubeletConfiguration names them.
@@ -24,6 +24,9 @@ const USUAL: [(&str, &str); 5] = [
     ("imagefs.available", "5%"),
     ("imagefs.inodesFree", "5%"),
 ];
+
+/// What RuntimeClasses call a plain runtime.
+const PLAIN_HANDLERS: [&str; 3] = ["crun", "runc", "youki"];
 
 /// Texts by name: amounts by resource, or thresholds by signal.
 pub type Texts = BTreeMap<String, String>;
@@ -83,6 +86,9 @@ pub struct KubeletConfig {
     /// So many at a time; any number when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_parallel_image_pulls: Option<u32>,
+    /// More handlers of RuntimeClasses that mean the built-in runtime. A kubelet has this of its runtime's configuration.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub runtime_handlers: Vec<String>,
 }
 
 /// When images go that nobody uses.
@@ -162,6 +168,11 @@ impl KubeletConfig {
         }
     }
 
+    /// The handlers of RuntimeClasses that the node has.
+    pub fn handlers(&self) -> BTreeSet<&str> {
+        self.runtime_handlers.iter().map(String::as_str).chain(PLAIN_HANDLERS).collect()
+    }
+
     /// How many images are pulled at a time; `None`: any number.
     pub fn parallel_pulls(&self) -> Option<usize> {
         match self.serialize_image_pulls {
@@ -217,6 +228,9 @@ impl KubeletConfig {
                 problems.push(format!("kubelet.{field}: {text:?} is no duration such as 1m30s"));
             }
         }
+        let handlers = self.runtime_handlers.iter().filter(|name| !crate::format::dns_label(name).is_empty());
+        problems
+            .extend(handlers.map(|name| format!("kubelet.runtimeHandlers: {name:?} is no DNS label, as handlers are")));
         let images = self.image_collection();
         if images.high > 100 || images.low >= images.high {
             problems.push(format!(
@@ -255,13 +269,14 @@ mod tests {
         assert_eq!(KubeletConfig::default().problems(), Vec::<String>::new());
         let good = "{evictionHard: {memory.available: 5%}, systemReserved: {cpu: 100m}, shutdownGracePeriod: 30s}";
         assert_eq!(read(good), Vec::<String>::new());
-        let bad = "{evictionHard: {disk: 5%}, evictionSoft: {memory.available: much}, kubeReserved: {cpu: few}, shutdownGracePeriod: 30}";
+        let bad = "{evictionHard: {disk: 5%}, evictionSoft: {memory.available: much}, kubeReserved: {cpu: few}, shutdownGracePeriod: 30, runtimeHandlers: [No]}";
         let problems = read(bad).join("\n");
         for field in [
             "evictionHard: \"disk\"",
             "evictionSoft.memory.available: \"much\"",
             "evictionSoftGracePeriod",
             "kubeReserved.cpu",
+            "runtimeHandlers: \"No\"",
             "shutdownGracePeriod",
         ] {
             assert!(problems.contains(field), "{field}: {problems}");

@@ -371,14 +371,14 @@ async fn what_nothing_carries_out_is_warned_of_when_it_is_written() {
     let template = |image: &str| {
         json!({
             "metadata": { "labels": { "a": "b" } },
-            "spec": { "setHostnameAsFQDN": true, "containers": [{ "name": "c", "image": image }] },
+            "spec": { "os": { "name": "windows" }, "containers": [{ "name": "c", "image": image }] },
         })
     };
     let deployment = |image: &str| {
         let spec = json!({ "selector": { "matchLabels": { "a": "b" } }, "template": template(image) });
         json!({ "metadata": { "name": "d" }, "spec": spec })
     };
-    let warned = ["spec.template.spec.setHostnameAsFQDN: accepted but not carried out: the host name is the short one"];
+    let warned = ["spec.template.spec.os.name: accepted but not carried out: all nodes run Linux"];
     let options = WriteOptions::default();
     f.api.create(&f.caller, &target("deployments", ""), deployment("i:1"), &options).await.unwrap();
     assert_eq!(options.warnings.take(), warned);

@@ -19,8 +19,9 @@ use std::sync::Arc;
 /// The index entry under which pods are found by node.
 pub(crate) const POD_NODE: &str = "pod-node";
 /// Resources that every node gets whole.
-pub(super) const SHARED: [&str; 7] =
-    ["services", "discovery.k8s.io/endpointslices", "nodes", CSI_DRIVERS, RESERVATIONS, SILENT, SETTINGS];
+pub(super) const SHARED: [&str; 8] =
+    ["services", "discovery.k8s.io/endpointslices", "nodes", CSI_DRIVERS, RESERVATIONS, SILENT, SETTINGS, CLASSES];
+const CLASSES: &str = "node.k8s.io/runtimeclasses";
 
 /// Resources of which a node gets what its pods name.
 pub(super) const NAMED: [&str; 5] = ["secrets", "configmaps", CLAIMS, VOLUMES, "storage.k8s.io/volumeattachments"];

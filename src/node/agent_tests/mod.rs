@@ -10,6 +10,7 @@ mod pressed;
 mod resized;
 mod statics;
 mod tokens;
+mod unfit;
 
 use crate::testing::{Cluster, FakeImages, FakeMaster, FakeNetwork, FakePods, Heard, TestPki};
 use crate::{Agent, Doors};

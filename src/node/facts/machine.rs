@@ -24,6 +24,10 @@ pub struct Machine {
     pub system_uuid: String,
     /// Different after each start.
     pub boot_id: String,
+    /// Containers can be confined by AppArmor.
+    pub app_armor: bool,
+    /// Pods can have user namespaces.
+    pub user_namespaces: bool,
 }
 
 fn read(path: &str) -> String {
@@ -62,6 +66,8 @@ impl Machine {
             system_uuid: if uuid.is_empty() { machine_id.clone() } else { uuid },
             machine_id,
             boot_id: read("/proc/sys/kernel/random/boot_id"),
+            app_armor: raftsman_runtime::has_app_armor(),
+            user_namespaces: raftsman_runtime::has_user_namespaces(),
         }
     }
 }

@@ -4,7 +4,8 @@ use super::Machine;
 use crate::time::seconds;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
-    ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeStatus, NodeSystemInfo,
+    ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeRuntimeHandler,
+    NodeRuntimeHandlerFeatures, NodeStatus, NodeSystemInfo,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -54,6 +55,16 @@ fn allocatable(machine: &Machine, kubelet: &KubeletConfig) -> BTreeMap<String, Q
         }
     }
     all
+}
+
+/// All are the one runtime; that without a name is for pods without a class.
+fn handlers(machine: &Machine, kubelet: &KubeletConfig) -> Vec<NodeRuntimeHandler> {
+    let features = NodeRuntimeHandlerFeatures {
+        recursive_read_only_mounts: Some(true),
+        user_namespaces: Some(machine.user_namespaces),
+    };
+    let handler = |name: &str| NodeRuntimeHandler { features: Some(features.clone()), name: Some(name.to_owned()) };
+    [""].into_iter().chain(kubelet.handlers()).map(handler).collect()
 }
 
 fn condition(kind: &str, holds: bool, reason: &str, message: &str, since: Timestamp) -> NodeCondition {
@@ -150,6 +161,7 @@ pub fn node_object(
             system_uuid: machine.system_uuid.clone(),
             ..NodeSystemInfo::default()
         }),
+        runtime_handlers: Some(handlers(machine, &config.kubelet)),
         ..NodeStatus::default()
     };
     Node {

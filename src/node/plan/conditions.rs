@@ -2,6 +2,7 @@
 
 use super::container::Kind;
 use super::container_status::Seen;
+use super::restart::{Reset, could_restart_all};
 use super::{Input, resize};
 use crate::time::seconds;
 use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
@@ -71,6 +72,16 @@ fn ready(input: &Input<'_>, containers: &Verdict) -> Verdict {
     Verdict { kind, holds: true, why: None }
 }
 
+fn all_restarting(input: &Input<'_>, phase: &str) -> Verdict {
+    let holds = Reset::of(input).is_some_and(|reset| reset.is_under_way(input));
+    let why = match phase {
+        "Succeeded" => Some(("PodCompleted", String::new())),
+        "Failed" => Some(("PodFailed", String::new())),
+        _ => holds.then(|| ("RestartAllContainersStarted", "container exited with restart policy rule".to_owned())),
+    };
+    Verdict { kind: "AllContainersRestarting", holds, why }
+}
+
 /// All conditions that the agent owns; transition times are kept from `before` where nothing changed.
 pub(super) fn conditions(
     input: &Input<'_>,
@@ -97,7 +108,9 @@ pub(super) fn conditions(
         holds: true,
         why: Some(("TerminationByKubelet", ending.message.clone())),
     });
-    verdicts.into_iter().chain(resizes).chain(disrupted).map(|verdict| condition(verdict, before, input)).collect()
+    let restarting = could_restart_all(input.pod).then(|| all_restarting(input, phase));
+    let all = verdicts.into_iter().chain(restarting).chain(resizes).chain(disrupted);
+    all.map(|verdict| condition(verdict, before, input)).collect()
 }
 
 fn condition(verdict: Verdict, before: &[PodCondition], input: &Input<'_>) -> PodCondition {

@@ -43,40 +43,6 @@ pub fn gather(pod: &mut Pod) {
     }
 }
 
-/// What a pod's restart policy says.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RestartPolicy {
-    /// Whenever it ends.
-    Always,
-    /// When it fails.
-    OnFailure,
-    /// Never.
-    Never,
-}
-
-impl RestartPolicy {
-    /// The pod's.
-    pub fn of(pod: &Pod) -> Self {
-        match pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()) {
-            Some("Never") => Self::Never,
-            Some("OnFailure") => Self::OnFailure,
-            _ => Self::Always,
-        }
-    }
-
-    /// Whether a container of this part runs again after it ended with this code.
-    pub fn again(self, kind: Kind, code: i32) -> bool {
-        match (kind, self) {
-            (Kind::Sidecar, _) => true,
-            (Kind::Init, Self::Never) => false,
-            (Kind::Init, _) => code != 0,
-            (Kind::Main, Self::Always) => true,
-            (Kind::Main, Self::OnFailure) => code != 0,
-            (Kind::Main, Self::Never) | (Kind::Ephemeral, _) => false,
-        }
-    }
-}
-
 /// A pod's containers in the order of their start.
 pub struct Containers;
 

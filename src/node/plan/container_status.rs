@@ -1,8 +1,9 @@
 //! `status.containerStatuses`: one container as people see it.
 
-use super::container::{Kind, RestartPolicy};
+use super::container::Kind;
 use super::next::{Next, next};
 use super::planner::{full_name, hooked, started};
+use super::restart::Reset;
 use super::{ImageState, Input, Run, RunState, VolumeState, pull_error_shown, resize, runs};
 use crate::time::{after, seconds};
 use k8s_openapi::api::core::v1::{
@@ -112,6 +113,11 @@ pub(super) fn container_status(input: &Input<'_>, kind: Kind, container: &Contai
                 last = newest;
                 start_waits(input, container)
             }
+            Next::Start(_) if kind != Kind::Ephemeral && Reset::of(input).is_some_and(|reset| reset.undoes(run)) => {
+                last = newest;
+                let text = "The container is removed because RestartAllContainers in place";
+                waiting("RestartingAllContainers", Some(text.to_owned()))
+            }
             _ => terminated(run).unwrap_or_default(),
         },
         _ if ending && input.memory.ended.is_none() && newest.is_none() => not_begun(input),
@@ -179,9 +185,4 @@ fn unknown(kind: Kind, next: Next, container: &Container) -> Seen {
 /// `10s`, `2m40s`, `5m0s`: as Go writes durations.
 fn human(seconds: u64) -> String {
     if seconds < 60 { format!("{seconds}s") } else { format!("{}m{}s", seconds / 60, seconds % 60) }
-}
-
-/// Whether a container of this part fails its pod by ending badly.
-pub(super) fn fails_pod(input: &Input<'_>, seen: &Seen) -> bool {
-    seen.next == Next::Failed && (seen.kind == Kind::Init || RestartPolicy::of(input.pod) == RestartPolicy::Never)
 }

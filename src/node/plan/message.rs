@@ -147,6 +147,13 @@ impl Message {
         warning("VolumeNotMeasured", text)
     }
 
+    /// A container runs without the default profile that it asks for.
+    pub fn no_app_armor() -> Self {
+        let text =
+            "The container runs without the AppArmor profile RuntimeDefault: AppArmor is not enabled on the host";
+        warning("AppArmorNotEnforced", text.to_owned())
+    }
+
     /// The node never runs this pod.
     pub fn rejected(reason: String, why: String) -> Self {
         warning(reason, why)

@@ -17,6 +17,7 @@ mod next;
 mod phase;
 mod planner;
 mod resize;
+mod restart;
 mod run;
 mod status;
 
@@ -25,7 +26,7 @@ pub use admission::{Claim, Rejection, admit, enlarge};
 pub use allocation::{Allocation, Pending, Resizing, summary};
 pub(crate) use backoff::retry_delay;
 pub use backoff::{CRASH_MOST, CRASH_RESET, crash_delay, pull_delay, pull_error_shown};
-pub use container::{Containers, Kind, RestartPolicy, gather, mains};
+pub use container::{Containers, Kind, gather, mains};
 pub use fence::Fence;
 pub use memory::{ContainerMemory, Ending, FailedStart, ImageState, Memory, Retry, Stop, VolumeState};
 pub use message::Message;
@@ -98,5 +99,7 @@ pub(crate) mod fixture;
 mod plan_tests;
 #[cfg(test)]
 mod resize_tests;
+#[cfg(test)]
+mod restart_tests;
 #[cfg(test)]
 mod status_tests;

@@ -1,7 +1,8 @@
 //! What comes next for one container.
 
 use super::backoff::{CRASH_MOST, CRASH_RESET, crash_delay};
-use super::container::{Containers, Kind, RestartPolicy};
+use super::container::{Containers, Kind};
+use super::restart::{Reset, again};
 use super::{Input, Run, RunState, runs};
 use crate::time::after;
 use jiff::Timestamp;
@@ -68,11 +69,10 @@ fn has_run(pod: &Pod, name: &str) -> bool {
 
 /// What the pod is for still has to run.
 fn runs_again(input: &Input<'_>) -> bool {
-    let policy = RestartPolicy::of(input.pod);
     let mut mains = Containers::of(input.pod).filter(|(kind, _)| *kind == Kind::Main);
     mains.any(|(kind, container)| {
         let newest = runs(input.observed, input.memory, &container.name).into_iter().next();
-        newest.and_then(|run| run.code()).is_none_or(|code| policy.again(kind, code))
+        newest.and_then(|run| run.code()).is_none_or(|code| again(input.pod, kind, container, code))
     })
 }
 
@@ -89,16 +89,30 @@ pub fn next(input: &Input<'_>, kind: Kind, container: &Container, newest: Option
         RunState::Running { .. } => return Next::Running,
         RunState::Exited { code, finished, .. } => (*code, *finished),
     };
+    if let Some(reset) = Reset::of(input).filter(|reset| kind != Kind::Ephemeral && reset.undoes(run)) {
+        // Should the clock be set back, what began before the reset would be undone by it again.
+        return after_back_off(input, container, run, finished, reset.at);
+    }
     if input.memory.container(&container.name).is_some_and(|memory| memory.replaced == Some(run.attempt)) {
         return Next::Start(run.attempt.saturating_add(1));
     }
     if kind == Kind::Init && code == 0 && !input.of_this_root(run) && runs_again(input) {
         return Next::Start(run.attempt.saturating_add(1));
     }
-    if !RestartPolicy::of(input.pod).again(kind, code) {
+    if !again(input.pod, kind, container, code) {
         return if code == 0 { Next::Done } else { Next::Failed };
     }
+    after_back_off(input, container, run, finished, finished)
+}
+
+fn after_back_off(
+    input: &Input<'_>,
+    container: &Container,
+    run: &Run,
+    finished: Timestamp,
+    earliest: Timestamp,
+) -> Next {
     let delay = crash_delay(streak(input, &container.name, run)).min(CRASH_MOST);
-    let at = after(finished, delay);
+    let at = after(finished, delay).max(earliest);
     if at > input.now { Next::BackOff { at, delay } } else { Next::Start(run.attempt.saturating_add(1)) }
 }

@@ -1,8 +1,8 @@
 //! `status.phase`.
 
 use super::Input;
-use super::container::{Kind, RestartPolicy};
-use super::container_status::{Seen, fails_pod};
+use super::container::Kind;
+use super::container_status::Seen;
 use super::next::Next;
 
 /// The phase that the containers' states make.
@@ -11,7 +11,7 @@ pub(super) fn phase(input: &Input<'_>, seen: &[Seen], stopped: bool) -> &'static
         return last;
     }
     let init: Vec<&Seen> = seen.iter().filter(|seen| matches!(seen.kind, Kind::Init | Kind::Sidecar)).collect();
-    if init.iter().any(|seen| fails_pod(input, seen)) {
+    if init.iter().any(|seen| seen.next == Next::Failed) {
         return "Failed";
     }
     let mains: Vec<&Seen> = seen.iter().filter(|seen| seen.kind == Kind::Main).collect();
@@ -19,16 +19,13 @@ pub(super) fn phase(input: &Input<'_>, seen: &[Seen], stopped: bool) -> &'static
     if !main_ran && init.iter().any(|seen| !seen.initialized()) {
         return "Pending";
     }
-    let (mut running, mut waiting, mut ended, mut well) = (0, 0, 0, 0);
+    let (mut running, mut waiting, mut ended) = (0, 0, 0);
     for main in &mains {
         let state = main.status.state.as_ref();
         let last = main.status.last_state.as_ref().and_then(|state| state.terminated.as_ref());
         if state.is_some_and(|state| state.running.is_some()) {
             running += 1;
-        } else if let Some(over) = state.and_then(|state| state.terminated.as_ref()) {
-            ended += 1;
-            well += usize::from(over.exit_code == 0);
-        } else if last.is_some() {
+        } else if state.is_some_and(|state| state.terminated.is_some()) || last.is_some() {
             ended += 1;
         } else {
             waiting += 1;
@@ -40,15 +37,13 @@ pub(super) fn phase(input: &Input<'_>, seen: &[Seen], stopped: bool) -> &'static
     if running > 0 {
         return "Running";
     }
-    match RestartPolicy::of(input.pod) {
-        _ if ended == 0 => "Pending",
-        RestartPolicy::Always => "Running",
-        // One of another image takes its place.
-        RestartPolicy::Never if mains.iter().any(|main| matches!(main.next, Next::Start(_))) => "Running",
-        _ if well == ended => "Succeeded",
-        RestartPolicy::Never => "Failed",
-        RestartPolicy::OnFailure => "Running",
+    if ended == 0 {
+        return "Pending";
     }
+    if mains.iter().any(|main| !matches!(main.next, Next::Done | Next::Failed)) {
+        return "Running";
+    }
+    if mains.iter().all(|main| main.next == Next::Done) { "Succeeded" } else { "Failed" }
 }
 
 /// A pod that ended stays so; a deleted one ends when its last container does.

@@ -2,6 +2,7 @@
 
 use super::container::{Containers, Kind};
 use super::next::{Next, next};
+use super::restart::{Reset, restarts_all};
 use super::status::is_final;
 use super::{
     ImageState, Input, Memory, Message, Plan, PodAction, PodEvent, Rejection, Run, StopCause, VolumeState,
@@ -257,7 +258,26 @@ fn run(input: &Input<'_>, plan: &mut Plan) {
     containers(input, plan, addressed);
 }
 
+/// Kills what still runs of the time before a reset. True when nothing does.
+fn clear(input: &Input<'_>, plan: &mut Plan, reset: Reset) -> bool {
+    let mut clear = true;
+    for (_, container) in Containers::of(input.pod).filter(|(kind, _)| *kind != Kind::Ephemeral) {
+        let name = &container.name;
+        for run in runs(input.observed, input.memory, name).iter().filter(|run| run.running() && reset.undoes(run)) {
+            let why = format!("Container {name} is killed, for all containers of the pod start again");
+            stop(input, plan, name, run, Duration::ZERO, why, StopCause::Replaced);
+            clear = false;
+        }
+    }
+    clear
+}
+
 fn containers(input: &Input<'_>, plan: &mut Plan, addressed: bool) {
+    let reset = Reset::of(input);
+    if reset.is_some_and(|reset| !clear(input, plan, reset)) {
+        return;
+    }
+    let counts = |run: &Run| input.of_this_root(run) && reset.is_none_or(|reset| !reset.undoes(run));
     let mut initialized = true;
     let (mut mains, mut over, mut broken) = (0, 0, false);
     let mut busy = Containers::of(input.pod).any(|(_, container)| {
@@ -268,12 +288,14 @@ fn containers(input: &Input<'_>, plan: &mut Plan, addressed: bool) {
         let after = Containers::of(input.pod).skip_while(|(_, other)| other.name != name).skip(1);
         after
             .filter(|(kind, _)| *kind != Kind::Ephemeral)
-            .any(|(_, other)| runs(input.observed, input.memory, &other.name).iter().any(|run| input.of_this_root(run)))
+            .any(|(_, other)| runs(input.observed, input.memory, &other.name).iter().any(counts))
     };
     for (kind, container) in Containers::of(input.pod) {
         let name = &container.name;
         let all = runs(input.observed, input.memory, name);
-        for old in all.iter().skip(2).filter(|run| run.id.is_some()) {
+        // A reset is known by the run that asked for it.
+        let kept = all.iter().find(|run| restarts_all(container, run).is_some());
+        for old in all.iter().skip(2).filter(|run| run.id.is_some() && Some(*run) != kept) {
             if input.memory.was_announced(name, FORGOTTEN, old.attempt) {
                 continue;
             }

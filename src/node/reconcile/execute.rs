@@ -5,12 +5,12 @@ use crate::contain::caught;
 use crate::plan::{
     Containers, FORGOTTEN, FailedStart, ImageState, Memory, Message, PodAction, Retry, RunState, full_name, runs,
 };
-use crate::spec::{SpecError, container_spec, environment, pod_spec};
+use crate::spec::{SpecError, check_handler, container_spec, environment, pod_spec};
 use crate::time::after;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use raftsman_network::border::PodInterface;
-use raftsman_runtime::border::{PodStatus as Observed, ResolvedImage, RuntimeError};
+use raftsman_runtime::border::{AppArmor, PodStatus as Observed, ResolvedImage, RuntimeError};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ impl Worker {
         let pod = &wanted.pod;
         match action {
             PodAction::SetUpVolumes => self.set_up_volumes(pod, observed),
-            PodAction::CreateRoot => self.create_root(pod).await,
+            PodAction::CreateRoot => self.create_root(pod, observed).await,
             PodAction::AttachNetwork => self.attach(observed).await,
             PodAction::EnsureImage { container } => self.ensure_image(pod, container),
             PodAction::Start { container, attempt } => self.start(pod, observed, &container, attempt).await,
@@ -81,10 +81,16 @@ impl Worker {
         }
     }
 
-    async fn create_root(&mut self, pod: &Pod) {
+    async fn create_root(&mut self, pod: &Pod, observed: Option<&Observed>) {
         let config = &self.shared.config;
         let fenced = self.shared.rule.fences(pod);
-        let made = match pod_spec(pod, &config.name, config.pod_pids_limit, &self.shared.resolver(), fenced) {
+        // A pod that has begun here goes on as it was made, whatever has become of its class.
+        let spec = match observed {
+            Some(observed) => Ok(observed.spec.clone()),
+            None => check_handler(pod, &self.shared.world.read(), &config.kubelet)
+                .and_then(|()| pod_spec(pod, &config.name, config.pod_pids_limit, &self.shared.resolver(), fenced)),
+        };
+        let made = match spec {
             Ok(spec) => {
                 let _slot = self.shared.slots.acquire().await;
                 match self.shared.pods.create_pod(&spec).await {
@@ -228,6 +234,9 @@ impl Worker {
         let env = Arc::new(env);
         let bound = self.bind(pod, container, &env).await.map_err(|error| Unmade::Config(error.0))?;
         let spec = container_spec(pod, container, attempt, image, &env, bound, &facts)?;
+        if attempt == 0 && spec.security.app_armor == Some(AppArmor::RuntimeDefault) && !self.shared.machine.app_armor {
+            self.tell_event(pod, Some(&container.name), Message::no_app_armor());
+        }
         let _slot = self.shared.slots.acquire().await;
         match self.shared.pods.start_container(&self.uid, &spec).await {
             Ok(_) => Ok(()),

@@ -1,21 +1,25 @@
 //! A pod in the runtime's terms: environment, command lines, limits, privileges, resolver. Pure.
 
+mod app_armor;
 mod container;
 mod dns;
 mod downward;
 mod env;
 mod expand;
+mod handler;
 mod host_dns;
 mod links;
 mod pod;
 pub mod resources;
 mod security;
 
+pub use app_armor::needs_app_armor;
 pub use container::{Bound, BoundDevice, BoundMount, container_spec, image_reference, with_tag};
 pub use dns::{Resolver, resolv_conf};
 pub use downward::{Facts, field, resource_field};
 pub use env::{Environment, environment};
 pub use expand::{MOST, expand};
+pub use handler::check_handler;
 pub use host_dns::{choose, servers};
 pub use links::service_links;
 pub use pod::{forbidden_sysctl, hostname, pod_spec};

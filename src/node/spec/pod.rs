@@ -7,6 +7,8 @@ use raftsman_api::pod::sysctl_sharing;
 use raftsman_runtime::border::PodSpec;
 
 const MOST_HOSTNAME: usize = 63;
+/// What the kernel takes as the name of a host.
+const MOST_NODENAME: usize = 64;
 
 /// The pod's host name: `spec.hostname`, else its own name, cut to what the kernel and DNS take.
 pub fn hostname(pod: &Pod) -> String {
@@ -54,7 +56,7 @@ pub fn forbidden_sysctl(pod: &Pod) -> Option<String> {
 /// `fenced`: it runs only while the node's promise holds.
 ///
 /// # Errors
-/// A host alias that is no address, a sysctl that no pod has for itself.
+/// A host alias that is no address, a sysctl that no pod has for itself, a host name that is too long.
 pub fn pod_spec(
     pod: &Pod,
     node: &str,
@@ -67,6 +69,14 @@ pub fn pod_spec(
     }
     let spec = pod.spec.clone().unwrap_or_default();
     let (hostname, fqdn) = names(pod, node, &resolver.domain);
+    let fqdn_as_hostname = spec.set_hostname_as_fqdn == Some(true);
+    if let Some(fqdn) = fqdn.as_ref().filter(|fqdn| fqdn_as_hostname && fqdn.len() > MOST_NODENAME) {
+        return Err(SpecError(format!(
+            "failed to construct FQDN from pod hostname and cluster domain, FQDN {fqdn} is too long \
+             ({MOST_NODENAME} characters is the max, {} characters requested)",
+            fqdn.len()
+        )));
+    }
     let (cpu_shares, cpu_quota, memory) = resources::pod_limits(pod);
     let mut host_aliases = Vec::new();
     for alias in spec.host_aliases.iter().flatten() {
@@ -79,6 +89,8 @@ pub fn pod_spec(
         name: pod.metadata.name.clone().unwrap_or_default(),
         hostname,
         fqdn,
+        fqdn_as_hostname,
+        own_users: spec.host_users == Some(false),
         host_network: spec.host_network.unwrap_or(false),
         host_pid: spec.host_pid.unwrap_or(false),
         host_ipc: spec.host_ipc.unwrap_or(false),

@@ -1,8 +1,10 @@
 //! `securityContext`: the container's own over the pod's.
 
 use super::SpecError;
+use super::app_armor::app_armor;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use raftsman_runtime::border::Security;
+use std::path::PathBuf;
 
 fn id(value: Option<i64>, what: &str) -> Result<Option<u32>, SpecError> {
     let Some(value) = value else { return Ok(None) };
@@ -28,13 +30,15 @@ pub fn security(pod: &Pod, container: &Container) -> Result<Security, SpecError>
     }
     let privileged = inner.privileged.unwrap_or(false);
     let seccomp = inner.seccomp_profile.or(outer.seccomp_profile);
-    let seccomp_default = match seccomp.as_ref().map(|profile| profile.type_.as_str()) {
-        Some("RuntimeDefault") => !privileged,
-        None | Some("Unconfined") => false,
-        Some(other) => {
-            return Err(SpecError(format!("securityContext.seccompProfile: type {other} is not supported")));
-        }
-    };
+    let (seccomp_default, seccomp_profile) =
+        match seccomp.as_ref().map(|own| (own.type_.as_str(), &own.localhost_profile)) {
+            Some(("RuntimeDefault", _)) => (!privileged, None),
+            Some(("Localhost", name)) => (false, Some(PathBuf::from(name.as_deref().unwrap_or_default()))),
+            None | Some(("Unconfined", _)) => (false, None),
+            Some((other, _)) => {
+                return Err(SpecError(format!("securityContext.seccompProfile: type {other} is not supported")));
+            }
+        };
     Ok(Security {
         run_as_user: id(inner.run_as_user.or(outer.run_as_user), "runAsUser")?,
         run_as_group: id(inner.run_as_group.or(outer.run_as_group), "runAsGroup")?,
@@ -47,5 +51,8 @@ pub fn security(pod: &Pod, container: &Container) -> Result<Security, SpecError>
         read_only_root: inner.read_only_root_filesystem.unwrap_or(false),
         no_new_privileges: inner.allow_privilege_escalation == Some(false),
         seccomp_default,
+        seccomp_profile,
+        app_armor: app_armor(pod, container),
+        unmasked_proc: inner.proc_mount.as_deref() == Some("Unmasked"),
     })
 }

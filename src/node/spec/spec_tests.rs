@@ -181,3 +181,15 @@ fn host_names_fit() {
     let bad = pod(json!({"hostAliases": [{"ip": "x", "hostnames": ["a"]}], "containers": []}));
     assert_eq!(pod_spec(&bad, "n1", None, &resolver(), false).unwrap_err().0, "hostAliases: \"x\" is no address");
 }
+
+#[test]
+fn the_full_name_is_the_host_name_if_the_kernel_takes_it() {
+    let named = |hostname: &str, subdomain: &str| {
+        let spec = json!({"hostname": hostname, "subdomain": subdomain, "setHostnameAsFQDN": true, "containers": []});
+        let made = pod_spec(&pod(spec), "n1", None, &resolver(), false);
+        made.map_or_else(|error| error.0, |spec| spec.nodename().to_owned())
+    };
+    assert_eq!([named("h", "s"), named("h", "")], ["h.s.ns.svc.cluster.local", "h"]);
+    assert_eq!(named(&"h".repeat(41), "s").len(), 64);
+    assert!(named(&"h".repeat(42), "s").ends_with("is too long (64 characters is the max, 65 characters requested)"));
+}

@@ -15,6 +15,7 @@ use statics::Statics;
 use crate::plan::gather;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::node::v1::RuntimeClass;
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use raftsman_api::backend::{Backend, SETTINGS};
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
@@ -27,6 +28,7 @@ use std::sync::Arc;
 /// The label that ties an endpoint slice to its service.
 pub const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
+const CLASSES: &str = "node.k8s.io/runtimeclasses";
 const DRIVERS: &str = "storage.k8s.io/csidrivers";
 const ATTACHMENTS: &str = "storage.k8s.io/volumeattachments";
 
@@ -37,6 +39,7 @@ pub struct World {
     statics: Statics,
     secrets: BTreeMap<Name, Arc<Secret>>,
     config_maps: BTreeMap<Name, Arc<ConfigMap>>,
+    classes: BTreeMap<String, Arc<RuntimeClass>>,
     services: BTreeMap<Name, Arc<Service>>,
     slices: BTreeMap<Name, Arc<EndpointSlice>>,
     slices_of: BTreeMap<Name, BTreeSet<String>>,
@@ -103,6 +106,10 @@ impl World {
             "configmaps" => {
                 self.config_maps.insert(key.clone(), decode(json)?);
                 vec![Change::ConfigMap(key)]
+            }
+            CLASSES => {
+                self.classes.insert(key.1, decode(json)?);
+                Vec::new()
             }
             "services" => {
                 self.services.insert(key.clone(), decode(json)?);
@@ -182,6 +189,10 @@ impl World {
             }
             "secrets" => self.secrets.remove(name).map(|_| Change::Secret(key())).into_iter().collect(),
             "configmaps" => self.config_maps.remove(name).map(|_| Change::ConfigMap(key())).into_iter().collect(),
+            CLASSES => {
+                self.classes.remove(&name.1);
+                Vec::new()
+            }
             "services" => self.services.remove(name).map(|_| Change::Service(key())).into_iter().collect(),
             "nodes" => self.nodes.remove(&name.1).map(|_| Change::Node(name.1.clone())).into_iter().collect(),
             "persistentvolumeclaims" => self.claims.remove(name).map(|_| Change::Claim(key())).into_iter().collect(),
@@ -278,6 +289,11 @@ impl World {
     /// How nodes reach each other's pods.
     pub fn backend(&self) -> &Backend {
         &self.backend
+    }
+
+    /// A RuntimeClass.
+    pub fn runtime_class(&self, name: &str) -> Option<&Arc<RuntimeClass>> {
+        self.classes.get(name)
     }
 
     /// A Secret.

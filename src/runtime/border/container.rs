@@ -78,6 +78,15 @@ pub struct Mount {
     pub propagation: MountPropagation,
 }
 
+/// An AppArmor profile.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum AppArmor {
+    /// The runtime's own, where the machine has AppArmor.
+    RuntimeDefault,
+    /// One that was loaded on the machine, by its name.
+    Localhost(String),
+}
+
 /// Who the process is and what it may do (`securityContext`, container level merged over pod level).
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Security {
@@ -104,6 +113,15 @@ pub struct Security {
     pub no_new_privileges: bool,
     /// Seccomp `RuntimeDefault` (true) or `Unconfined` (false).
     pub seccomp_default: bool,
+    /// Seccomp `Localhost`: a file below [`crate::PodsConfig::seccomp_dir`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seccomp_profile: Option<PathBuf>,
+    /// `appArmorProfile`; unconfined when absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app_armor: Option<AppArmor>,
+    /// `procMount: Unmasked`; it counts only in a pod with a user namespace.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unmasked_proc: bool,
 }
 
 /// One run of one container. `attempt` counts restarts; (`name`, `attempt`) is unique within a pod.

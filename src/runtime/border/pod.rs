@@ -32,6 +32,12 @@ pub struct PodSpec {
     /// The full name that goes with it in `/etc/hosts` (`spec.subdomain`).
     #[serde(default)]
     pub fqdn: Option<String>,
+    /// `setHostnameAsFQDN`: the full name is the host name.
+    #[serde(default)]
+    pub fqdn_as_hostname: bool,
+    /// `hostUsers: false`: it has a user namespace, with ids that are nobody else's on the machine.
+    #[serde(default)]
+    pub own_users: bool,
     /// `hostNetwork`: share the host's network namespace.
     pub host_network: bool,
     /// `hostPID`.
@@ -64,6 +70,13 @@ pub struct PodSpec {
     /// `terminationGracePeriodSeconds`: what its containers have when the machine goes down.
     #[serde(default)]
     pub termination_grace: Option<u64>,
+}
+
+impl PodSpec {
+    /// What the kernel, `/etc/hostname` and `HOSTNAME` say.
+    pub fn nodename(&self) -> &str {
+        self.fqdn.as_deref().filter(|_| self.fqdn_as_hostname).unwrap_or(&self.hostname)
+    }
 }
 
 /// What is known of one pod on this machine.

@@ -19,6 +19,8 @@ pub struct PodsConfig {
     pub supervisor_args: Vec<String>,
     /// The page of memory with the promise that fenced pods run by; on a tmpfs that every process of the machine sees.
     pub promise_page: PathBuf,
+    /// Where the machine's own seccomp profiles are.
+    pub seccomp_dir: PathBuf,
 }
 
 impl PodsConfig {
@@ -28,6 +30,7 @@ impl PodsConfig {
         Self {
             promise_page: state_dir.join("promise"),
             log_dir: state_dir.join("log"),
+            seccomp_dir: state_dir.join("seccomp"),
             state_dir,
             cgroup_parent: cgroup_parent.into(),
             supervisor_exe: PathBuf::from("/proc/self/exe"),

@@ -5,9 +5,9 @@ use crate::images::disk;
 use crate::pods::client::Client;
 use crate::pods::io::{Stream, copy_in, copy_out, pipe};
 use crate::pods::local::Inner;
-use crate::pods::plan;
 use crate::pods::status::{self, Found};
 use crate::pods::users::User;
+use crate::pods::{ids, plan};
 use crate::supervisor::protocol::{Reply, Request, StartExec};
 use crate::sys;
 use bytes::Bytes;
@@ -94,13 +94,18 @@ pub(crate) async fn exec(
     if request.command.is_empty() {
         return Err(RuntimeError::Invalid(format!("{about}: no command is given")));
     }
-    let user = User::from(&record.user);
+    let mut user = User::from(&record.user);
+    if let Some(first) = status::record_of(&inner.config.pod(uid), uid)?.first_id {
+        // The command takes its ids first, and enters the user namespace last.
+        user = ids::on_host(&user, first)?;
+    }
     let no_new_privileges = record.spec.security.no_new_privileges && !record.spec.security.privileged;
     let mut env = record.env.clone();
     if request.tty && !env.iter().any(|variable| variable.starts_with("TERM=")) {
         env.push("TERM=xterm".to_owned());
     }
-    let process = plan::process(&user, &request.command, &env, request.tty, no_new_privileges);
+    let process =
+        plan::process(&user, &request.command, &env, request.tty, no_new_privileges, record.app_armor.as_deref());
     let process = serde_json::from_value(process).map_err(io::Error::from).map_err(disk(&about))?;
     let AttachIo { stdin, stdout, stderr, resize } = io;
     let (ends, stdin, stdout) = match request.tty {

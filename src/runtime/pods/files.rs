@@ -46,7 +46,7 @@ fn own_hosts(spec: &PodSpec, addresses: &[IpAddr]) -> String {
 pub(crate) fn provide(directory: &Path, spec: &PodSpec, addresses: &[IpAddr]) -> io::Result<()> {
     let host = if spec.host_network { fs::read_to_string(HOSTS).or_else(absent)? } else { String::new() };
     put(directory, "hosts", &hosts(spec, addresses, &host))?;
-    put(directory, "hostname", &format!("{}\n", spec.hostname))?;
+    put(directory, "hostname", &format!("{}\n", spec.nodename()))?;
     put(directory, "resolv.conf", &spec.resolv_conf)
 }
 

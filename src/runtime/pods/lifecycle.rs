@@ -6,7 +6,7 @@ use crate::images::{blocking, disk};
 use crate::pods::config::PodPaths;
 use crate::pods::local::Inner;
 use crate::pods::status::{self, Found, PodRecord, Released, RootRecord};
-use crate::pods::{adopt, client, files, log_place, pidfd};
+use crate::pods::{adopt, client, files, ids, log_place, pidfd};
 use crate::supervisor::protocol::{BOOT_FILE, Boot, Fencing, PROCESS_FILE, Request};
 use crate::supervisor::record;
 use crate::sys;
@@ -64,8 +64,15 @@ pub(crate) fn ground(inner: &Inner, record: &PodRecord, paths: &PodPaths) -> Res
 }
 
 fn prepare(inner: &Inner, spec: &PodSpec, paths: &PodPaths) -> Result<(), RuntimeError> {
-    let record = PodRecord { spec: spec.clone(), address: None, second_address: None };
+    if spec.own_users && (spec.host_network || spec.host_pid || spec.host_ipc) {
+        return Err(RuntimeError::Invalid(
+            "hostUsers: false does not go with hostNetwork, hostPID or hostIPC".to_owned(),
+        ));
+    }
+    let mut record = PodRecord { spec: spec.clone(), address: None, second_address: None, first_id: None };
     ground(inner, &record, paths)?;
+    let _choosing = spec.own_users.then(|| inner.ids.lock());
+    record.first_id = spec.own_users.then(|| ids::allocate(&inner.config, &spec.uid)).transpose()?;
     // The record last: a pod without one was never made.
     record::write(&paths.record(), &record).map_err(disk(format!("pod {}/{}", spec.namespace, spec.name)))
 }
@@ -84,7 +91,8 @@ pub(crate) fn spawn(inner: &Inner, uid: &str) -> Result<(), RuntimeError> {
         record::write_passing(&paths.root(), &RootRecord { since: SystemTime::now() }).map_err(disk(&about))?;
     }
     let boot = Boot {
-        hostname: spec.hostname.clone(),
+        hostname: spec.nodename().to_owned(),
+        first_id: record.first_id,
         host_network: spec.host_network,
         host_ipc: spec.host_ipc,
         host_pid: spec.host_pid,

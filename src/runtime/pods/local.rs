@@ -51,6 +51,8 @@ pub(crate) struct Inner {
     pub monitors: Mutex<HashMap<String, AbortHandle>>,
     pub pipes: Pipes,
     pub nursery: Nursery,
+    /// Held from when ids are chosen for a pod until they are recorded.
+    pub ids: Mutex<()>,
     sampler: Sampler,
     /// Mounts of other agents on this machine, and when that was looked at.
     neighbours: Mutex<Option<(Instant, Vec<PathBuf>)>>,
@@ -154,6 +156,7 @@ impl LocalPods {
             monitors: Mutex::default(),
             pipes: Pipes::default(),
             nursery: Nursery::default(),
+            ids: Mutex::default(),
             sampler: Sampler::default(),
             neighbours: Mutex::default(),
         });

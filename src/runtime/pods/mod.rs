@@ -2,6 +2,7 @@
 //! supervisor per pod.
 
 mod adopt;
+mod app_armor;
 mod client;
 mod config;
 mod events;
@@ -9,6 +10,7 @@ mod exec;
 mod files;
 #[cfg(test)]
 mod golden_tests;
+mod ids;
 mod io;
 mod lifecycle;
 mod local;
@@ -23,10 +25,13 @@ mod promise;
 mod purge;
 mod resize;
 mod run;
+mod seccomp;
+mod staging;
 mod status;
 mod stop;
 mod users;
 
+pub use app_armor::has_app_armor;
 pub use config::PodsConfig;
 pub use local::LocalPods;
 pub(crate) use promise::PromisePage;

@@ -116,6 +116,8 @@ pub(crate) struct Inputs<'a> {
     pub v1: &'a [PathBuf],
     /// Devices of the host (path, type, major, minor), for a privileged container.
     pub devices: &'a [(PathBuf, char, u64, u64)],
+    /// The AppArmor profile that it runs under.
+    pub app_armor: Option<&'a str>,
 }
 
 /// What to run: entrypoint and cmd of the image, replaced by `command` and `args`.
@@ -133,7 +135,7 @@ pub(crate) fn command(container: &ContainerSpec, image: &ImageConfig) -> Vec<Str
 pub(crate) fn environment(pod: &PodSpec, container: &ContainerSpec, image: &ImageConfig, user: &User) -> Vec<String> {
     let mut variables: Vec<(String, String)> = vec![
         ("PATH".to_owned(), DEFAULT_PATH.to_owned()),
-        ("HOSTNAME".to_owned(), pod.hostname.clone()),
+        ("HOSTNAME".to_owned(), pod.nodename().to_owned()),
         ("HOME".to_owned(), user.home.clone()),
     ];
     if container.tty {
@@ -149,13 +151,17 @@ pub(crate) fn environment(pod: &PodSpec, container: &ContainerSpec, image: &Imag
             None => variables.push((name, value)),
         }
     }
+    // As runc does. For an empty one libcontainer would have the C library look into the container, with all of root's rights.
+    for (_, home) in variables.iter_mut().filter(|(name, value)| name == "HOME" && value.is_empty()) {
+        home.clone_from(&user.home);
+    }
     variables.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
 }
 
 /// Capabilities that are kept, and seccomp.
 pub(crate) fn privileges(security: &Security) -> Privileges {
     if security.privileged {
-        return Privileges { capabilities: None, seccomp: false };
+        return Privileges { capabilities: None, seccomp: false, own_seccomp: false };
     }
     let plain = |name: &String| name.to_uppercase().trim_start_matches("CAP_").to_owned();
     let add: Vec<String> = security.add_capabilities.iter().map(plain).collect();
@@ -170,7 +176,11 @@ pub(crate) fn privileges(security: &Security) -> Privileges {
     kept.extend(add.into_iter().filter(|name| name != "ALL"));
     kept.sort();
     kept.dedup();
-    Privileges { capabilities: Some(kept), seccomp: security.seccomp_default }
+    Privileges {
+        capabilities: Some(kept),
+        seccomp: security.seccomp_default,
+        own_seccomp: security.seccomp_profile.is_some(),
+    }
 }
 
 /// The working directory.
@@ -180,7 +190,14 @@ pub(crate) fn working_dir(container: &ContainerSpec, image: &ImageConfig) -> Str
 }
 
 /// The process part, also for an exec.
-pub(crate) fn process(user: &User, args: &[String], env: &[String], tty: bool, no_new_privileges: bool) -> Value {
+pub(crate) fn process(
+    user: &User,
+    args: &[String],
+    env: &[String],
+    tty: bool,
+    no_new_privileges: bool,
+    app_armor: Option<&str>,
+) -> Value {
     let mut process = json!({
         "terminal": tty,
         "user": { "uid": user.uid, "gid": user.gid, "additionalGids": user.groups },
@@ -191,6 +208,9 @@ pub(crate) fn process(user: &User, args: &[String], env: &[String], tty: bool, n
     });
     if no_new_privileges {
         process["noNewPrivileges"] = json!(true);
+    }
+    if let Some(profile) = app_armor {
+        process["apparmorProfile"] = json!(profile);
     }
     process
 }
@@ -218,7 +238,7 @@ pub(crate) fn plan(inputs: &Inputs<'_>) -> Result<Value, RuntimeError> {
     let mut spec = json!({
         "ociVersion": "1.0.2",
         "root": { "path": "rootfs", "readonly": security.read_only_root },
-        "process": process(user, &args, &env, container.tty, no_new_privileges),
+        "process": process(user, &args, &env, container.tty, no_new_privileges, inputs.app_armor),
         "mounts": mounts(inputs),
         "linux": {
             "cgroupsPath": inputs.cgroup,
@@ -240,7 +260,7 @@ pub(crate) fn plan(inputs: &Inputs<'_>) -> Result<Value, RuntimeError> {
                 json!({ "path": path, "type": kind.to_string(), "major": major, "minor": minor, "fileMode": 0o600 })
             })
             .collect();
-    } else {
+    } else if !(security.unmasked_proc && pod.own_users) {
         spec["linux"]["maskedPaths"] = json!(MASKED);
         spec["linux"]["readonlyPaths"] = json!(READ_ONLY);
     }

@@ -37,6 +37,7 @@ fn planned_on(
         oom_group: unified,
         v1: &["/sys/fs/cgroup/cpu,cpuacct".into(), "/sys/fs/cgroup/memory".into()],
         devices: &devices,
+        app_armor: None,
     })
 }
 
@@ -58,6 +59,25 @@ fn every_plan_is_a_specification() {
     assert!(process.no_new_privileges().is_none());
     assert!(process.rlimits().is_none());
     assert_eq!(spec.linux().as_ref().unwrap().masked_paths().as_ref().unwrap().len(), MASKED.len());
+}
+
+#[test]
+fn proc_is_unmasked_only_behind_a_user_namespace() {
+    for (own_users, unmasked_proc, masked) in [(true, true, false), (true, false, true), (false, true, true)] {
+        let spec =
+            planned(|pod, container, _| (pod.own_users, container.security.unmasked_proc) = (own_users, unmasked_proc));
+        let linux = &spec.unwrap()["linux"];
+        assert_eq!([linux["maskedPaths"].is_array(), linux["readonlyPaths"].is_array()], [masked; 2]);
+    }
+}
+
+#[test]
+fn a_process_has_its_app_armor_profile_and_never_an_empty_home() {
+    let confined: libcontainer::oci_spec::runtime::Process =
+        serde_json::from_value(process(&user(), &[], &[], false, false, Some("web"))).unwrap();
+    assert_eq!(confined.apparmor_profile().as_deref(), Some("web"));
+    let spec = planned(|_, container, _| container.env = vec![("HOME".to_owned(), String::new())]).unwrap();
+    assert!(spec["process"]["env"].as_array().unwrap().contains(&json!("HOME=/home/u")));
 }
 
 #[test]

@@ -1,15 +1,14 @@
 //! Starting a container, and forgetting one.
 
-use crate::border::{ContainerSpec, Mount, MountPropagation, MountSource, PodSpec, ResolvedImage, RuntimeError};
+use crate::border::{ContainerSpec, Mount, MountPropagation, MountSource, ResolvedImage, RuntimeError};
 use crate::images::{blocking, disk};
 use crate::pods::client::{self, Refused};
 use crate::pods::config::is_plain;
 use crate::pods::local::Inner;
-use crate::pods::log_place;
-use crate::pods::pipes;
 use crate::pods::plan::{self, Inputs};
-use crate::pods::status::{self, CONTAINER_FILE, ContainerRecord, Found};
+use crate::pods::status::{self, CONTAINER_FILE, ContainerRecord, Found, PodRecord};
 use crate::pods::users::{self, Accounts};
+use crate::pods::{app_armor, ids, log_place, pipes, seccomp, staging};
 use crate::supervisor::protocol::{MESSAGE_FILE, Reply, Request, STATE_FILE, StartContainer};
 use crate::supervisor::{log_older, record};
 use std::fs;
@@ -46,6 +45,12 @@ pub(crate) async fn start(inner: &Arc<Inner>, uid: &str, spec: &ContainerSpec) -
             pipes::hold(inner, uid).await;
             Ok(id)
         }
+        Ok(Reply::Unfit { message }) => {
+            if let Some(found) = find(inner, uid, &spec.name, spec.attempt) {
+                forget(inner, uid, &found).await?;
+            }
+            Err(RuntimeError::Transient(format!("{about}: {message}")))
+        }
         Ok(other) => Err(RuntimeError::Transient(format!("{about}: the supervisor answered {other:?}"))),
         Err(Refused::Failed { message, code }) => {
             let state = status::never_started(code, message.clone());
@@ -65,7 +70,7 @@ fn find(inner: &Inner, uid: &str, name: &str, attempt: u32) -> Option<Found> {
 fn prepare(inner: &Inner, uid: &str, spec: &ContainerSpec) -> Result<StartContainer, RuntimeError> {
     let about = about(&spec.name, uid);
     let paths = inner.config.pod(uid);
-    let pod = status::record_of(&paths, uid)?.spec;
+    let pod = status::record_of(&paths, uid)?;
     let stamp = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos());
     let id = crate::hex::sha256(format!("{uid}/{}/{}/{stamp}", spec.name, spec.attempt).as_bytes());
     let directory = paths.container(&id);
@@ -84,7 +89,7 @@ fn prepare(inner: &Inner, uid: &str, spec: &ContainerSpec) -> Result<StartContai
 /// Writes down what the container is, and gives what its supervisor is to do.
 fn describe(
     inner: &Inner,
-    pod: &PodSpec,
+    PodRecord { spec: pod, first_id, .. }: &PodRecord,
     spec: &ContainerSpec,
     id: &str,
     image: &ResolvedImage,
@@ -95,10 +100,21 @@ fn describe(
     let layers = inner.images.layers(&image.id)?;
     let in_container = |error: RuntimeError| RuntimeError::Invalid(format!("{about}: {error}"));
     let user = users::resolve(&spec.security, &image.config.user, &Accounts::read(&layers)).map_err(in_container)?;
+    if let Some(first) = first_id {
+        ids::on_host(&user, *first).map_err(in_container)?;
+    }
+    let app_armor = app_armor::profile(&spec.security)?;
+    if let Some(name) = spec.security.seccomp_profile.as_ref().filter(|_| !spec.security.privileged) {
+        if !status::processes(&paths).is_some_and(|processes| processes.own_seccomp) {
+            let why = "its pod was begun by a version without seccomp profiles of type Localhost: make the pod again";
+            return Err(RuntimeError::Transient(format!("{about}: {why}")));
+        }
+        seccomp::provide(&inner.config.seccomp_dir, name, &directory)?;
+    }
     let cgroup = format!("{}/{id}", inner.config.pod_group(&pod.uid));
     let message = directory.join(MESSAGE_FILE);
-    let devices = if spec.security.privileged { devices(Path::new("/dev")) } else { Vec::new() };
-    let config = plan::plan(&Inputs {
+    let devices = if spec.security.privileged { devices(Path::new("/dev"), pod.own_users) } else { Vec::new() };
+    let mut config = plan::plan(&Inputs {
         pod,
         container: spec,
         image: &image.config,
@@ -110,7 +126,9 @@ fn describe(
         oom_group: inner.hierarchies.oom_groups(),
         v1: &inner.hierarchies.v1_mounts(),
         devices: &devices,
+        app_armor: app_armor.as_deref(),
     })?;
+    let staged = if pod.own_users { staging::restage(&mut config, &paths.directory) } else { Vec::new() };
     let log = log_place::of_run(&inner.config.log_dir, pod, &spec.name, spec.attempt);
     let container = ContainerRecord {
         id: id.to_owned(),
@@ -119,6 +137,7 @@ fn describe(
         env: plan::environment(pod, spec, &image.config, &user),
         cwd: plan::working_dir(spec, &image.config),
         privileges: plan::privileges(&spec.security),
+        app_armor,
         cgroup: cgroup.clone(),
         stop_signal: image.config.stop_signal.clone(),
         log: Some(log.clone()),
@@ -147,6 +166,7 @@ fn describe(
         kill_rest: pod.share_pid || pod.host_pid,
         message_from_log: spec.termination_message_from_log,
         shared: spec.mounts.iter().filter_map(shared).collect(),
+        staged,
     })
 }
 
@@ -158,8 +178,8 @@ fn shared(mount: &Mount) -> Option<PathBuf> {
     }
 }
 
-/// The host's device nodes, for a privileged container.
-fn devices(directory: &Path) -> Vec<(PathBuf, char, u64, u64)> {
+/// The host's device nodes, for a privileged container. `public`: only those that every user of the host may use.
+fn devices(directory: &Path, public: bool) -> Vec<(PathBuf, char, u64, u64)> {
     let skipped = ["pts", "shm", "fd", "mqueue", "console", ".udev", "ptmx"];
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
@@ -170,8 +190,11 @@ fn devices(directory: &Path) -> Vec<(PathBuf, char, u64, u64)> {
             continue;
         }
         let kind = metadata.file_type();
+        if public && metadata.mode() & if kind.is_dir() { 0o001 } else { 0o006 } == 0 {
+            continue;
+        }
         if kind.is_dir() {
-            found.extend(devices(&entry.path()));
+            found.extend(devices(&entry.path(), public));
         } else if kind.is_char_device() || kind.is_block_device() {
             let letter = if kind.is_char_device() { 'c' } else { 'b' };
             let device = metadata.rdev();

@@ -25,6 +25,9 @@ pub(crate) struct PodRecord {
     /// Its address of the other family.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_address: Option<IpAddr>,
+    /// What root is on the host, if it has a user namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_id: Option<u32>,
 }
 
 impl PodRecord {
@@ -66,6 +69,9 @@ pub(crate) struct ContainerRecord {
     pub cwd: String,
     /// What it may do.
     pub privileges: Privileges,
+    /// The AppArmor profile that it runs under.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app_armor: Option<String>,
     /// Its cgroup.
     pub cgroup: String,
     /// The image's stop signal.

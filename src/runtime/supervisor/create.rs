@@ -1,10 +1,11 @@
 //! Starting a container through libcontainer.
 
 use crate::supervisor::container::{Container, RUNTIME_STATE, START_FILE, directory_of};
-use crate::supervisor::executor::{PodExecutor, StartFailure};
+use crate::supervisor::executor::{PodExecutor, StartFailure, own_stream};
 use crate::supervisor::log::{Log, Stream};
 use crate::supervisor::output::Output;
-use crate::supervisor::protocol::{Privileges, ProcessId, StartContainer, State};
+use crate::supervisor::protocol::{Privileges, ProcessId, SECCOMP_FILE, StartContainer, State};
+use crate::supervisor::users::Users;
 use crate::supervisor::{capability, overlay, record, seccomp, shared};
 use crate::sys;
 use libcontainer::container::builder::ContainerBuilder;
@@ -32,16 +33,23 @@ pub(crate) struct Streams {
     pub console: Option<PathBuf>,
 }
 
-/// Makes and starts a container.
-pub(crate) fn create(pod: &Path, host: &File, start: StartContainer) -> Result<Container, StartFailure> {
+/// Makes and starts a container. With `users`, its mounts are on the stage already.
+pub(crate) fn create(
+    pod: &Path,
+    host: &File,
+    users: Option<&Users>,
+    start: StartContainer,
+) -> Result<Container, StartFailure> {
     let directory = directory_of(pod, &start.id);
-    for path in &start.shared {
-        shared::share(host, path)?;
+    if users.is_none() {
+        for path in &start.shared {
+            shared::share(host, path)?;
+        }
+        overlay::mount_root(&directory, &start.layers)?;
     }
-    overlay::mount_root(&directory, &start.layers)?;
     record::write_passing(&directory.join(START_FILE), &start)?;
     let before = open_descriptors();
-    let result = run(pod, &directory, start);
+    let result = run(pod, &directory, users, start);
     if result.is_err() {
         // A failed create leaves descriptors open.
         close_new(&before);
@@ -49,7 +57,7 @@ pub(crate) fn create(pod: &Path, host: &File, start: StartContainer) -> Result<C
     result
 }
 
-fn run(pod: &Path, directory: &Path, start: StartContainer) -> Result<Container, StartFailure> {
+fn run(pod: &Path, directory: &Path, users: Option<&Users>, start: StartContainer) -> Result<Container, StartFailure> {
     let mut outputs = Vec::new();
     let mut input = None;
     let listener = if start.tty { Some(sys::bind_listener(&directory.join("console.sock"))?) } else { None };
@@ -69,8 +77,13 @@ fn run(pod: &Path, directory: &Path, start: StartContainer) -> Result<Container,
         };
         Streams { fds: [stdin, stdout, stderr], console: None }
     };
+    if let Some(&Users { first, .. }) = users {
+        // The pod's root cannot give away what is the host's.
+        streams.fds.iter().for_each(|stream| own_stream(stream.as_raw_fd(), (first, first)));
+    }
     let (mut failure, report) = report_pipe()?;
-    let executor = executor(&start.privileges, &start.cwd, start.oom_score_adj, (start.uid, start.gid), &report)?;
+    let executor =
+        executor(directory, &start.privileges, &start.cwd, start.oom_score_adj, (start.uid, start.gid), &report)?;
     let executor = PodExecutor { first: true, ..executor };
     let [stdin, stdout, stderr] = streams.fds;
     let built = ContainerBuilder::new(start.id.clone(), SyscallType::default())
@@ -88,6 +101,10 @@ fn run(pod: &Path, directory: &Path, start: StartContainer) -> Result<Container,
     let mut made = built.map_err(|error| chain(&error))?;
     let pid = made.pid().map(|pid| pid.as_raw()).ok_or_else(|| io::Error::other("the container has no process"))?;
     let start_time = sys::start_time(pid).ok_or_else(|| io::Error::other("the container's process ended at once"))?;
+    if users.is_some() {
+        // Nor may it write this itself.
+        let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), start.oom_score_adj.unwrap_or(0).to_string());
+    }
 
     let mut terminal = None;
     if let Some(listener) = listener {
@@ -131,8 +148,9 @@ fn input(fd: OwnedFd) -> io::Result<Input> {
     Ok(Input { file: File::from(fd), pending: Vec::new(), closing: false })
 }
 
-/// The executor for one process.
+/// The executor for one process of the container in `directory`.
 pub(crate) fn executor(
+    directory: &Path,
     privileges: &Privileges,
     cwd: &str,
     oom_score_adj: Option<i32>,
@@ -141,15 +159,17 @@ pub(crate) fn executor(
 ) -> io::Result<PodExecutor> {
     let names = privileges.capabilities.as_deref();
     Ok(PodExecutor {
-        seccomp: match privileges.seccomp {
-            true => Some(seccomp::default_profile(names.unwrap_or_default())?),
-            false => None,
+        seccomp: match (privileges.own_seccomp, privileges.seccomp) {
+            (true, _) => Some(vec![seccomp::compile_profile(&fs::read(directory.join(SECCOMP_FILE))?)?]),
+            (false, true) => Some(seccomp::default_profile(names.unwrap_or_default())?),
+            (false, false) => None,
         },
         capabilities: names.map(capability::sets).transpose()?,
         cwd: cwd.to_owned(),
         oom_score_adj: oom_score_adj.unwrap_or(0),
         owner,
         first: false,
+        users: None,
         report: report.as_raw_fd(),
     })
 }

@@ -4,14 +4,16 @@ use crate::supervisor::container::{Container, RUNTIME_STATE};
 use crate::supervisor::create::{
     chain, close_new, executor, null, open_descriptors, read_failure, report_pipe, take_terminal,
 };
-use crate::supervisor::executor::StartFailure;
+use crate::supervisor::executor::{PodExecutor, StartFailure};
 use crate::supervisor::protocol::StartExec;
+use crate::supervisor::stage;
+use crate::supervisor::users::Users;
 use crate::sys;
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
 use std::fs;
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 
 /// A started command.
@@ -26,11 +28,12 @@ pub(crate) struct Started {
 pub(crate) fn exec(
     pod: &Path,
     container: &Container,
+    users: Option<&Users>,
     request: &StartExec,
     streams: [Option<OwnedFd>; 3],
 ) -> Result<Started, StartFailure> {
     let before = open_descriptors();
-    let result = run(pod, container, request, streams);
+    let result = run(pod, container, users, request, streams);
     // Names of sockets that nobody needs any more.
     let runtime = pod.join(RUNTIME_STATE).join(&request.id);
     for entry in fs::read_dir(&runtime).into_iter().flatten().flatten() {
@@ -47,6 +50,7 @@ pub(crate) fn exec(
 fn run(
     pod: &Path,
     container: &Container,
+    users: Option<&Users>,
     request: &StartExec,
     streams: [Option<OwnedFd>; 3],
 ) -> Result<Started, StartFailure> {
@@ -55,8 +59,18 @@ fn run(
     let listener = if tty { Some(sys::bind_listener(&console)?) } else { None };
     let user = request.process.user();
     let (mut failure, report) = report_pipe()?;
-    let executor =
-        executor(&request.privileges, &request.cwd, container.start.oom_score_adj, (user.uid(), user.gid()), &report)?;
+    let executor = executor(
+        &container.directory,
+        &request.privileges,
+        &request.cwd,
+        container.start.oom_score_adj,
+        (user.uid(), user.gid()),
+        &report,
+    )?;
+    let executor = PodExecutor { users: users.map(|users| users.namespace.as_raw_fd()), ..executor };
+    if users.is_some() {
+        stage::make_places()?;
+    }
     let process = tempfile::Builder::new().prefix("exec-").tempfile_in(&container.directory)?;
     serde_json::to_writer(&process, &request.process).map_err(io::Error::from)?;
     let [stdin, stdout, stderr] = streams.map(|stream| stream.map_or_else(null, Ok));

@@ -2,7 +2,7 @@
 //! capabilities, and the program.
 //!
 //! libcontainer runs an exec without seccomp, and drops capabilities before a profile could be loaded; so the
-//! specification names neither, and both happen here, the capabilities last.
+//! specification names neither, and both happen here.
 
 #![allow(unsafe_code, reason = "the last steps before execve, in a forked child")]
 
@@ -44,7 +44,7 @@ impl StartFailure {
 /// Runs one process in a container.
 #[derive(Clone)]
 pub(crate) struct PodExecutor {
-    /// The default profile.
+    /// Its seccomp profile.
     pub seccomp: Option<Vec<Program>>,
     /// What it keeps; all if absent.
     pub capabilities: Option<LinuxCapabilities>,
@@ -56,6 +56,8 @@ pub(crate) struct PodExecutor {
     pub owner: (u32, u32),
     /// It is the container's first process: nobody has seen its mounts yet.
     pub first: bool,
+    /// A user namespace to enter: libcontainer leaves a command in the host's.
+    pub users: Option<RawFd>,
     /// A failure is written here; a start closes it.
     pub report: RawFd,
 }
@@ -94,27 +96,44 @@ impl PodExecutor {
         if let Err(error) = settled {
             return StartFailure::new(format!("mount the host's devices at {DEV}: {error}"));
         }
-        if let Err(failure) = self.prepare() {
+        if let Err(failure) = self.prepare(process.no_new_privileges() == Some(true)) {
             return failure;
         }
         execute(&args, &env)
     }
 
-    fn prepare(&self) -> Result<(), StartFailure> {
+    fn prepare(&self, no_new_privileges: bool) -> Result<(), StartFailure> {
         for stream in 0..3 {
             // So that the user may open /dev/stdout again. Devices such as /dev/null keep their owner.
             own_stream(stream, self.owner);
         }
         let _ = fs::write("/proc/self/oom_score_adj", self.oom_score_adj.to_string());
+        if let Some(users) = self.users {
+            // SAFETY: plain integers; the descriptor is open.
+            nix::errno::Errno::result(unsafe { libc::setns(users, libc::CLONE_NEWUSER) })
+                .map_err(|error| StartFailure::new(format!("the pod's user namespace cannot be entered: {error}")))?;
+        }
         // A path may lead through a descriptor of this process (/proc/self/fd) to what the container must not see.
         close_others(self.report);
         working_dir::enter(&self.cwd)
             .map_err(|error| StartFailure::new(format!("working directory \"{}\" {error}", self.cwd)))?;
         default_signals();
-        for program in self.seccomp.iter().flatten() {
-            seccomp::load(program)
-                .map_err(|error| StartFailure::new(format!("the seccomp profile cannot be loaded: {error}")))?;
+        // A profile is loaded as late as the kernel lets it be, as with runc: it need not allow what is done before.
+        if no_new_privileges {
+            self.drop_capabilities()?;
+            self.load_seccomp()
+        } else {
+            self.load_seccomp()?;
+            self.drop_capabilities()
         }
+    }
+
+    fn load_seccomp(&self) -> Result<(), StartFailure> {
+        let loaded = self.seccomp.iter().flatten().try_for_each(seccomp::load);
+        loaded.map_err(|error| StartFailure::new(format!("the seccomp profile cannot be loaded: {error}")))
+    }
+
+    fn drop_capabilities(&self) -> Result<(), StartFailure> {
         if let Some(capabilities) = &self.capabilities {
             libcontainer::capabilities::drop_privileges(capabilities, create_syscall().as_ref())
                 .map_err(|error| StartFailure::new(format!("capabilities cannot be dropped: {error}")))?;
@@ -158,7 +177,8 @@ fn close_others(report: RawFd) {
     }
 }
 
-fn own_stream(stream: RawFd, (uid, gid): (u32, u32)) {
+/// Gives a pipe or a terminal to its user.
+pub(crate) fn own_stream(stream: RawFd, (uid, gid): (u32, u32)) {
     // SAFETY: `found` is plain data that fstat fills in; the descriptors are open or the calls fail.
     unsafe {
         let mut found: libc::stat = std::mem::zeroed();

@@ -5,6 +5,7 @@
 
 mod attach;
 mod capability;
+mod child;
 mod connection;
 mod container;
 mod create;
@@ -23,6 +24,8 @@ pub(crate) mod record;
 mod seccomp;
 mod server;
 mod shared;
+pub(crate) mod stage;
+mod users;
 pub(crate) mod wire;
 mod working_dir;
 
@@ -98,7 +101,13 @@ pub(crate) fn pid_handle() -> &'static str {
     pause::HANDLE
 }
 
+/// In a pod's directory: the handle on its user namespace.
+pub(crate) fn users_handle() -> &'static str {
+    users::HANDLE
+}
+
 pub(crate) use executor::LATE_DEV;
 pub(crate) use log::older as log_older;
 pub(crate) use output::open_pipes;
+pub(crate) use seccomp::compile_profile;
 pub(crate) use server::Processes;

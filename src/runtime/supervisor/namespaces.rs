@@ -1,7 +1,8 @@
 //! The pod's namespaces and the supervisor's own surroundings.
 
 use crate::cgroup::Hierarchies;
-use crate::supervisor::protocol::{Boot, ProcessId};
+use crate::supervisor::protocol::{Boot, IDS, ProcessId};
+use crate::supervisor::users::{self, Users};
 use crate::supervisor::{pause, shared};
 use crate::sys;
 use nix::sched::{CloneFlags, setns, unshare};
@@ -9,10 +10,6 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::Path;
-
-/// In a network of its own a pod needs no privilege to listen on any port, nor to ping: containerd's defaults. What the pod
-/// says itself comes later.
-const OPEN: [(&str, &str); 2] = [("ip_unprivileged_port_start", "0"), ("ping_group_range", "0 2147483647")];
 
 /// What was made on the way.
 pub(crate) struct Pod {
@@ -22,6 +19,8 @@ pub(crate) struct Pod {
     pub hierarchies: Hierarchies,
     /// The host's mounts.
     pub host: File,
+    /// The pod's user namespace, if it has one.
+    pub users: Option<Users>,
 }
 
 /// Makes or joins the pod's namespaces and leaves the agent's session, cgroup and mounts.
@@ -38,16 +37,16 @@ pub(crate) fn enter(directory: &Path, boot: &Boot) -> io::Result<Pod> {
         ("ipc", CloneFlags::CLONE_NEWIPC, boot.host_ipc),
         ("uts", CloneFlags::CLONE_NEWUTS, false),
     ];
-    for (name, flag, shared_with_host) in kinds {
-        if shared_with_host {
-            continue;
-        }
-        match pinned(&boot.pins.join(name)) {
-            Some(pin) => setns(pin, flag)?,
-            None => {
-                unshare(flag)?;
-                fresh_network |= name == "net";
-            }
+    let own = kinds.into_iter().filter(|(_, _, shared_with_host)| !shared_with_host);
+    let own: Vec<_> = own.map(|(name, flag, _)| (name, flag, pinned(&boot.pins.join(name)))).collect();
+    let any_pin = own.iter().find_map(|(_, _, pin)| pin.as_ref());
+    let users = boot.first_id.map(|first| Users::open(first, any_pin)).transpose()?;
+    for (name, flag, pin) in own {
+        fresh_network |= name == "net" && pin.is_none();
+        match (pin, &users) {
+            (Some(pin), _) => setns(pin, flag)?,
+            (None, Some(users)) => setns(users.unshare(name, flag)?, flag)?,
+            (None, None) => unshare(flag)?,
         }
     }
     let pid_pin = pinned(&boot.pins.join("pid"));
@@ -59,7 +58,38 @@ pub(crate) fn enter(directory: &Path, boot: &Boot) -> io::Result<Pod> {
     nix::unistd::sethostname(&boot.hostname)?;
     if fresh_network {
         sys::loopback_up()?;
-        for (name, value) in OPEN {
+    }
+    match &users {
+        Some(users) => {
+            // Those of an ipc namespace only its own root may set, and groups are meant as the pod has them.
+            users.as_root(|| set_sysctls(boot, fresh_network))?;
+            bind_handle(&users.namespace, &directory.join(users::HANDLE))?;
+        }
+        None => set_sysctls(boot, fresh_network)?,
+    }
+
+    if !boot.share_pid || boot.host_pid {
+        return Ok(Pod { pause: None, hierarchies, host, users });
+    }
+    let handle = directory.join(pause::HANDLE);
+    if let Some(pin) = pid_pin {
+        bind_handle(&pin, &handle)?;
+        return Ok(Pod { pause: None, hierarchies, host, users });
+    }
+    let pause = pause::spawn(directory, users.as_ref())?;
+    sys::bind_file(Path::new(&format!("/proc/{}/ns/pid", pause.pid)), &handle)?;
+    Ok(Pod { pause: Some(pause), hierarchies, host, users })
+}
+
+fn bind_handle(namespace: &File, at: &Path) -> io::Result<()> {
+    sys::bind_file(Path::new(&format!("/proc/self/fd/{}", namespace.as_raw_fd())), at)
+}
+
+fn set_sysctls(boot: &Boot, fresh_network: bool) -> io::Result<()> {
+    if fresh_network {
+        // In a network of its own a pod needs no privilege to listen on any port, nor to ping: containerd's defaults.
+        let groups = format!("0 {}", boot.first_id.map_or(i32::MAX as u32, |_| IDS - 1));
+        for (name, value) in [("ip_unprivileged_port_start", "0"), ("ping_group_range", groups.as_str())] {
             // A kernel that refuses leaves such ports and pings to root, and the pod runs all the same.
             let _ = fs::write(format!("/proc/sys/net/ipv4/{name}"), value);
         }
@@ -69,18 +99,7 @@ pub(crate) fn enter(directory: &Path, boot: &Boot) -> io::Result<Pod> {
         fs::write(&path, value)
             .map_err(|error| io::Error::new(error.kind(), format!("set sysctl {name} to \"{value}\": {error}")))?;
     }
-
-    if !boot.share_pid || boot.host_pid {
-        return Ok(Pod { pause: None, hierarchies, host });
-    }
-    let handle = directory.join(pause::HANDLE);
-    if let Some(pin) = pid_pin {
-        sys::bind_file(Path::new(&format!("/proc/self/fd/{}", pin.as_raw_fd())), &handle)?;
-        return Ok(Pod { pause: None, hierarchies, host });
-    }
-    let pause = pause::spawn(directory)?;
-    sys::bind_file(Path::new(&format!("/proc/{}/ns/pid", pause.pid)), &handle)?;
-    Ok(Pod { pause: Some(pause), hierarchies, host })
+    Ok(())
 }
 
 /// An open handle on a pinned namespace; `None` if that file is no namespace (any more).

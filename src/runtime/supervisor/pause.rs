@@ -2,7 +2,9 @@
 
 #![allow(unsafe_code, reason = "fork, and what its child may do")]
 
+use crate::supervisor::child::in_child;
 use crate::supervisor::protocol::ProcessId;
+use crate::supervisor::users::Users;
 use crate::sys;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -18,25 +20,35 @@ pub(crate) const HANDLE: &str = "pid-namespace";
 /// Nobody.
 const UID: u32 = 65_535;
 
-/// Starts it. The caller has one thread.
-pub(crate) fn spawn(directory: &Path) -> io::Result<ProcessId> {
+/// Starts it, in the pod's user namespace if there is one. The caller has one thread, and is the reaper of orphans.
+pub(crate) fn spawn(directory: &Path, users: Option<&Users>) -> io::Result<ProcessId> {
     let root = directory.join("pause");
     fs::create_dir_all(&root)?;
-    let own = File::open("/proc/self/ns/pid")?;
+    let pid = match users {
+        // A pid namespace is owned by the user namespace of whoever makes it.
+        Some(users) => in_child(|| users.enter().and_then(|()| fork_first(&root)), |_, pid| Ok(pid))?,
+        None => {
+            let own = File::open("/proc/self/ns/pid")?;
+            let pid = fork_first(&root)?;
+            setns(own, CloneFlags::CLONE_NEWPID)?;
+            pid
+        }
+    };
+    let start_time = sys::start_time(pid).ok_or_else(|| io::Error::other("the pause process ended at once"))?;
+    Ok(ProcessId { pid, start_time })
+}
+
+/// Makes a pid namespace and its first process.
+fn fork_first(root: &Path) -> io::Result<i32> {
     unshare(CloneFlags::CLONE_NEWPID)?;
     // SAFETY: this process has one thread, so the child may do as it likes.
     match unsafe { fork() }? {
         ForkResult::Child => {
-            let code = i32::from(run(&root).is_err());
+            let code = i32::from(run(root).is_err());
             // SAFETY: ends the child at once; nothing of the parent's is flushed or dropped.
             unsafe { libc::_exit(code) }
         }
-        ForkResult::Parent { child } => {
-            setns(own, CloneFlags::CLONE_NEWPID)?;
-            let pid = child.as_raw();
-            let start_time = sys::start_time(pid).ok_or_else(|| io::Error::other("the pause process ended at once"))?;
-            Ok(ProcessId { pid, start_time })
-        }
+        ForkResult::Parent { child } => Ok(child.as_raw()),
     }
 }
 

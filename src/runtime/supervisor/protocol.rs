@@ -23,12 +23,21 @@ pub(crate) const CONTAINERS: &str = "containers";
 pub(crate) const STATE_FILE: &str = "state.json";
 /// In a container's directory: the termination message.
 pub(crate) const MESSAGE_FILE: &str = "termination-message";
+/// In a container's directory: its seccomp profile, if that is not the default one.
+pub(crate) const SECCOMP_FILE: &str = "seccomp.json";
+/// Where containers of pods with a user namespace are put together: the one place that their root can reach.
+pub(crate) const STAGE: &str = "/run/raftsman-stage";
+/// How many users, and groups, a pod's user namespace has.
+pub(crate) const IDS: u32 = 1 << 16;
 
 /// How to make, or find again, the pod's namespaces.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Boot {
     /// Host name.
     pub hostname: String,
+    /// What root is on the host, if the pod has a user namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_id: Option<u32>,
     /// Share the host's network namespace.
     pub host_network: bool,
     /// Share the host's ipc namespace.
@@ -97,6 +106,24 @@ pub(crate) struct Privileges {
     pub capabilities: Option<Vec<String>>,
     /// The default seccomp profile.
     pub seccomp: bool,
+    /// The profile in the container's directory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub own_seccomp: bool,
+}
+
+/// Something of the host that is laid out for a container of a pod with a user namespace.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Staged {
+    /// Where it is.
+    pub source: PathBuf,
+    /// Where the container's specification says that it is.
+    pub at: PathBuf,
+    /// What people know it as, if its ids are mapped.
+    pub mapped: Option<String>,
+    /// It is not written to.
+    pub read_only: bool,
+    /// Nor is what is mounted below it.
+    pub all_read_only: bool,
 }
 
 /// One container to start. Its OCI specification is in its directory.
@@ -136,6 +163,9 @@ pub(crate) struct StartContainer {
     /// Paths of the host that it shares with all that is mounted there, now and later.
     #[serde(default)]
     pub shared: Vec<PathBuf>,
+    /// What is laid out for it, if its pod has a user namespace.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub staged: Vec<Staged>,
 }
 
 /// A command in a running container.
@@ -158,7 +188,7 @@ pub(crate) struct StartExec {
 pub(crate) enum Request {
     /// Are you there?
     Ping,
-    /// Start a container. Answer: [`Reply::Started`] or [`Reply::Failed`].
+    /// Start a container. Answer: [`Reply::Started`], [`Reply::Failed`] or [`Reply::Unfit`].
     Start(Box<StartContainer>),
     /// Send a signal to a container's first process.
     Signal {
@@ -227,6 +257,11 @@ pub(crate) enum Reply {
         message: String,
         /// The exit code to show for it.
         code: i32,
+    },
+    /// Nothing was run: the machine cannot mount what the container needs. Only for pods with a user namespace.
+    Unfit {
+        /// Why.
+        message: String,
     },
     /// The process of this connection ended.
     Exited {

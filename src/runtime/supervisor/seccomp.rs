@@ -3,6 +3,9 @@
 #![allow(unsafe_code, reason = "prctl and seccomp have no safe wrapper for a program")]
 
 mod calls;
+mod profile;
+
+pub(crate) use profile::compile as compile_profile;
 
 use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule, TargetArch,

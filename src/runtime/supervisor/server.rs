@@ -12,6 +12,7 @@ use crate::supervisor::fence::Fence;
 use crate::supervisor::log::Stream;
 use crate::supervisor::namespaces::Pod;
 use crate::supervisor::protocol::{Boot, CONTAINERS, PROCESS_FILE, ProcessId, Reply, Request, SOCKET};
+use crate::supervisor::users::Users;
 use crate::supervisor::{complain, log, record};
 use crate::sys;
 use nix::sys::signal::{SigSet, Signal};
@@ -40,6 +41,9 @@ pub(crate) struct Processes {
     /// The second process that freezes a fenced pod.
     #[serde(default)]
     pub guard: Option<ProcessId>,
+    /// It knows seccomp profiles other than the default one: an earlier one would start their containers without any.
+    #[serde(default)]
+    pub own_seccomp: bool,
 }
 
 /// What woke the loop.
@@ -61,6 +65,7 @@ pub(crate) struct Server {
     hierarchies: Hierarchies,
     /// The host's mounts.
     host: File,
+    users: Option<Users>,
     listener: UnixListener,
     signals: SignalFd,
     connections: BTreeMap<u64, Connection>,
@@ -107,7 +112,7 @@ impl Server {
         let listener = sys::bind_listener(&directory.join(SOCKET))?;
         listener.set_nonblocking(true)?;
         let guard = fence.as_ref().map(Fence::guard);
-        let processes = Processes { supervisor: ProcessId { pid, start_time }, pause, guard };
+        let processes = Processes { supervisor: ProcessId { pid, start_time }, pause, guard, own_seccomp: true };
         record::write_passing(&directory.join(PROCESS_FILE), &processes)?;
         if let Some(guard) = earlier.and_then(|earlier| earlier.guard) {
             end(guard);
@@ -116,6 +121,7 @@ impl Server {
             directory,
             hierarchies,
             host: pod.host,
+            users: pod.users,
             listener,
             signals,
             connections: BTreeMap::new(),

@@ -18,6 +18,7 @@ mod process;
 mod readiness;
 mod sockets;
 mod terminal;
+mod users;
 
 pub(crate) use arguments::show_as;
 pub(crate) use clock::{boottime, sleep_until};
@@ -48,6 +49,7 @@ pub(crate) use process::{
 pub(crate) use readiness::register;
 pub(crate) use sockets::{bind_listener, connect_path, loopback_up, recv_with_fds, send_with_fds};
 pub(crate) use terminal::set_terminal_size;
+pub(crate) use users::{make_read_only, map_ids, owner_of};
 
 /// The last operating system error with what was being done.
 pub(crate) fn os_error(what: impl std::fmt::Display) -> std::io::Error {

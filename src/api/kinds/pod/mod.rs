@@ -17,6 +17,7 @@ mod security;
 mod slips;
 mod spec;
 mod update;
+mod users;
 mod volume;
 mod warnings;
 

@@ -6,21 +6,15 @@ use crate::value::At;
 use serde_json::Value;
 
 const POD: &[Rule] = &[
-    ("runtimeClassName", is_given, "all pods run in the same runtime"),
-    ("hostUsers", |value| *value == false, "the pod shares the user namespace of its node"),
     ("resourceClaims", is_given, "no devices are allocated"),
-    ("setHostnameAsFQDN", |value| *value == true, "the host name is the short one"),
     ("os.name", |value| is_other_than(value, "linux"), "all nodes run Linux"),
     ("schedulingGroup", is_given, "each pod is placed by itself"),
     ("securityContext.seLinuxOptions", is_given, NO_LSM),
-    ("securityContext.appArmorProfile", is_given, NO_LSM),
 ];
 
 const CONTAINER: &[Rule] = &[
     ("lifecycle.stopSignal", is_given, "the signal is that of the image"),
     ("securityContext.seLinuxOptions", is_given, NO_LSM),
-    ("securityContext.appArmorProfile", is_given, NO_LSM),
-    ("securityContext.procMount", |value| is_other_than(value, "Default"), "/proc is masked as usual"),
 ];
 
 /// What nodes make volumes of, and projected ones.
@@ -41,18 +35,7 @@ const VOLUMES: &[&str] = &[
 ];
 const PROJECTED: &[&str] = &["configMap", "downwardAPI", "secret", "serviceAccountToken"];
 
-const NO_LSM: &str = "containers get no profile or label of a security module";
-
-/// A container that is to start again by rules of its own, and not by its pod's.
-fn restarts(container: &Value, pod: &str, path: &str, out: &mut Vec<String>) {
-    let instead = format!("it starts again as the pod's restartPolicy says ({pod})");
-    if is_other_than(container.at("restartPolicy"), pod) {
-        out.push(unserved(&format!("{path}.restartPolicy"), &instead));
-    }
-    if is_given(container.at("restartPolicyRules")) {
-        out.push(unserved(&format!("{path}.restartPolicyRules"), &instead));
-    }
-}
+const NO_LSM: &str = "containers get no label of SELinux";
 
 /// The pod will wait for these, and its Events say so too.
 fn sources(holder: &Value, path: &str, made: &[&str], out: &mut Vec<String>) {
@@ -73,14 +56,9 @@ pub fn spec_warnings(spec: &Value, path: &str) -> Vec<String> {
             sources(projected, &format!("{path}.projected.sources[{at}]"), PROJECTED, &mut out);
         }
     }
-    let policy = Some(spec.text("restartPolicy")).filter(|policy| !policy.is_empty()).unwrap_or("Always");
     for list in ["initContainers", "containers"] {
         for (at, container) in spec.list(list).iter().enumerate() {
-            let path = format!("{path}.{list}[{at}]");
-            if list == "containers" || !crate::pod::is_sidecar(container) {
-                restarts(container, policy, &path, &mut out);
-            }
-            judge(container, &path, CONTAINER, &mut out);
+            judge(container, &format!("{path}.{list}[{at}]"), CONTAINER, &mut out);
         }
     }
     out
@@ -94,9 +72,9 @@ mod tests {
     #[test]
     fn only_what_is_asked_for_in_vain_is_warned_of() {
         let quiet = json!({
-            "imagePullSecrets": [{"name": "s"}], "hostUsers": true, "runtimeClassName": "", "os": {"name": "linux"},
+            "imagePullSecrets": [{"name": "s"}], "hostUsers": false, "runtimeClassName": "r", "os": {"name": "linux"},
             "resources": {"limits": {"cpu": "1"}}, "hostnameOverride": "h", "restartPolicy": "Never",
-            "securityContext": {"supplementalGroupsPolicy": "Strict"},
+            "securityContext": {"supplementalGroupsPolicy": "Strict", "appArmorProfile": {"type": "RuntimeDefault"}},
             "automountServiceAccountToken": true,
             "affinity": {
                 "nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1}]},
@@ -109,10 +87,10 @@ mod tests {
         });
         assert_eq!(spec_warnings(&quiet, "spec"), [""; 0]);
         let loud = json!({
-            "setHostnameAsFQDN": true,
+            "setHostnameAsFQDN": true, "os": {"name": "windows"},
             "containers": [
                 {"name": "a", "restartPolicy": "Never", "restartPolicyRules": [{"action": "Restart"}]},
-                {"name": "c", "securityContext": {"procMount": "Unmasked"}},
+                {"name": "c", "securityContext": {"procMount": "Unmasked"}, "lifecycle": {"stopSignal": "SIGINT"}},
             ],
             "volumes": [{"name": "n", "iscsi": {}}, {"name": "t", "projected": {"sources": [{"podCertificate": {}}]}}],
         });
@@ -120,16 +98,13 @@ mod tests {
         let found: Vec<(&str, &str)> =
             found.iter().filter_map(|text| text.split_once(": accepted but not carried out: ")).collect();
         let waits = "the pod waits for a volume that no node can make";
-        let policy = "it starts again as the pod's restartPolicy says (Always)";
         assert_eq!(
             found,
             [
-                ("spec.template.spec.setHostnameAsFQDN", "the host name is the short one"),
+                ("spec.template.spec.os.name", "all nodes run Linux"),
                 ("spec.template.spec.volumes[0].iscsi", waits),
                 ("spec.template.spec.volumes[1].projected.sources[0].podCertificate", waits),
-                ("spec.template.spec.containers[0].restartPolicy", policy),
-                ("spec.template.spec.containers[0].restartPolicyRules", policy),
-                ("spec.template.spec.containers[1].securityContext.procMount", "/proc is masked as usual"),
+                ("spec.template.spec.containers[1].lifecycle.stopSignal", "the signal is that of the image"),
             ]
         );
     }

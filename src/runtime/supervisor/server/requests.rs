@@ -7,6 +7,7 @@ use crate::supervisor::container::{self, Container};
 use crate::supervisor::executor::StartFailure;
 use crate::supervisor::fence::Fence;
 use crate::supervisor::protocol::{Reply, Request, StartContainer, StartExec};
+use crate::supervisor::stage::Stage;
 use crate::supervisor::{complain, create, exec};
 use crate::sys;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -64,9 +65,15 @@ impl Server {
             return Ok(Reply::Frozen);
         }
         let (id, group) = (start.id.clone(), start.cgroup.clone());
+        let directory = container::directory_of(&self.directory, &id);
         self.busy(true);
-        let created = create::create(&self.directory, &self.host, start);
+        let stage = self.users.as_ref().map(|users| Stage::set(&directory, &start, users)).transpose();
+        let created = stage.map(|_stage| create::create(&self.directory, &self.host, self.users.as_ref(), start));
         self.busy(false);
+        let created = match created {
+            Ok(created) => created,
+            Err(error) => return Ok(Reply::Unfit { message: error.to_string() }),
+        };
         match created {
             Ok(container) => {
                 let pid = container.process().map_or(0, |process| process.pid);
@@ -145,8 +152,9 @@ impl Server {
             return;
         }
         self.busy(true);
-        let started =
-            self.running(&request.id).and_then(|container| exec::exec(&self.directory, container, request, streams));
+        let started = self
+            .running(&request.id)
+            .and_then(|container| exec::exec(&self.directory, container, self.users.as_ref(), request, streams));
         self.busy(false);
         let Some(connection) = self.connections.get_mut(&id) else {
             return;

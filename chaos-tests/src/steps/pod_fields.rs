@@ -1,0 +1,122 @@
+//! What a pod says of its users, its runtime, its host name and its restarts.
+
+use crate::cluster::Cluster;
+use crate::figures::Figures;
+use crate::steps::{BUSYBOX, pod};
+use anyhow::{Context, Result, ensure};
+use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A pod with more in its spec.
+fn pod_with(name: &str, command: &str, more: &str) -> String {
+    pod(name, command).replace("\"spec\":{", &format!("\"spec\":{{{more},"))
+}
+
+fn words(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Two pods with `hostUsers: false` on one node: their ids, their volumes, their network, and who looks into them.
+pub fn users(c: &Cluster, _: &mut Figures) -> Result<()> {
+    let host = c.dir().join("mapped");
+    std::fs::create_dir_all(&host)?;
+    c.k("create secret generic mapped --from-literal=word=sesame")?;
+    c.apply(&format!(
+        r#"
+apiVersion: v1
+kind: Pod
+metadata: {{name: mapped}}
+spec:
+  hostUsers: false
+  nodeName: n1
+  terminationGracePeriodSeconds: 1
+  securityContext: {{fsGroup: 2000}}
+  volumes:
+  - {{name: scratch, emptyDir: {{}}}}
+  - {{name: host, hostPath: {{path: {host:?}}}}}
+  - {{name: secret, secret: {{secretName: mapped, defaultMode: 256}}}}
+  containers:
+  - name: root
+    image: {BUSYBOX}
+    command: [sh, -c, "echo here > /host/made; echo served > /scratch/index.html; exec httpd -f -h /scratch"]
+    readinessProbe: {{httpGet: {{port: 80}}, periodSeconds: 1}}
+    securityContext: {{procMount: Unmasked}}
+    volumeMounts: [{{name: scratch, mountPath: /scratch}}, {{name: host, mountPath: /host}}]
+  - name: user
+    image: {BUSYBOX}
+    command: [sh, -c, "touch /scratch/own; exec sleep 1000"]
+    readinessProbe: {{exec: {{command: [grep, sesame, /secret/word]}}, periodSeconds: 1}}
+    securityContext: {{runAsUser: 1000}}
+    volumeMounts: [{{name: scratch, mountPath: /scratch}}, {{name: secret, mountPath: /secret}}]
+"#
+    ))?;
+    c.apply(&pod_with("beside", "exec sleep 1000", r#""hostUsers":false,"nodeName":"n1""#))?;
+    c.k("wait --for=condition=Ready pod/mapped pod/beside --timeout=60s")?;
+    let first = |map: String| -> Result<u32> { Ok(map.split_whitespace().nth(1).context("no uid_map")?.parse()?) };
+    let own = first(c.k("exec mapped -c root -- cat /proc/1/uid_map")?)?;
+    let other = first(c.k("exec beside -- cat /proc/1/uid_map")?)?;
+    ensure!(own.min(other) >= 65_536 && own.abs_diff(other) >= 65_536, "root is {own} and {other} on the host");
+    let owners = words(&c.k("exec mapped -c root -- stat -c %u:%g /host/made /scratch/index.html /scratch/own")?);
+    ensure!(owners == "0:0 0:2000 1000:2000", "owners in a hostPath and an emptyDir: {owners}");
+    ensure!(std::fs::metadata(host.join("made"))?.uid() == 0, "on the disk a file has the id that it has inside");
+    ensure!(!c.k("exec mapped -c root -- cat /proc/1/mountinfo")?.contains(" /proc/"), "/proc is masked");
+    let address = c.field("pod mapped", ".status.podIP")?;
+    ensure!(c.k(&format!("exec beside -- wget -qO- http://{address}/"))? == "served\n", "from pod to pod");
+    c.k(&format!("debug mapped -c look --profile=baseline --image={BUSYBOX} -- cat /proc/self/uid_map"))?;
+    c.wait("an ephemeral container has the pod's ids", PATIENCE, || Ok(first(c.k("logs mapped -c look")?)? == own))?;
+    let features = c.field("node n1", ".status.runtimeHandlers[*].features.userNamespaces")?;
+    ensure!(features.starts_with("true"), "the node says {features:?} of user namespaces");
+    c.k("delete pod/mapped pod/beside secret/mapped --timeout=60s")?;
+    Ok(std::fs::remove_dir_all(host)?)
+}
+
+/// RuntimeClasses, `setHostnameAsFQDN`, and a rule by which all containers start again.
+pub fn classes_names_and_rules(c: &Cluster, _: &mut Figures) -> Result<()> {
+    for (name, handler) in [("plain", "runc"), ("boxed", "runsc")] {
+        c.apply(&format!(
+            "apiVersion: node.k8s.io/v1\nkind: RuntimeClass\nmetadata: {{name: {name}}}\nhandler: {handler}"
+        ))?;
+    }
+    let full = r#""setHostnameAsFQDN":true,"subdomain":"sub""#;
+    c.apply(&pod_with("named", "exec sleep 1000", &format!(r#""runtimeClassName":"plain",{full}"#)))?;
+    c.apply(&pod_with("boxed", "exec sleep 1000", r#""runtimeClassName":"boxed""#))?;
+    c.apply(&pod_with("long", "exec sleep 1000", &format!(r#""hostname":"{}",{full}"#, "h".repeat(40))))?;
+    c.apply(&format!(
+        r#"
+apiVersion: v1
+kind: Pod
+metadata: {{name: anew}}
+spec:
+  restartPolicy: Never
+  volumes: [{{name: v, emptyDir: {{}}}}]
+  initContainers:
+  - {{name: count, image: "{BUSYBOX}", command: [sh, -c, "echo >> /v/rounds"], volumeMounts: [{{name: v, mountPath: /v}}]}}
+  containers:
+  - name: waits
+    image: {BUSYBOX}
+    command: [sh, -c, "touch /v/waits; test $(wc -l < /v/rounds) = 2 || exec sleep 1000"]
+    volumeMounts: [{{name: v, mountPath: /v}}]
+  - name: asks
+    image: {BUSYBOX}
+    command: [sh, -c, "until test -e /v/waits; do sleep 0.1; done; test $(wc -l < /v/rounds) = 2 || exit 42"]
+    restartPolicy: Never
+    restartPolicyRules: [{{action: RestartAllContainers, exitCodes: {{operator: In, values: [42]}}}}]
+    volumeMounts: [{{name: v, mountPath: /v}}]
+"#
+    ))?;
+    c.k("wait --for=condition=Ready pod/named --timeout=60s")?;
+    let name = c.k("exec named -- uname -n")?;
+    ensure!(name == "named.sub.default.svc.cluster.local\n", "the host name is {name}");
+    for (pod, why) in [("boxed", "no runtime for \"runsc\" is configured"), ("long", "64 characters is the max")] {
+        let selector = format!("involvedObject.name={pod},reason=FailedCreatePodSandBox");
+        let told = || c.k(&format!("get events --field-selector={selector} -ojsonpath={{.items[*].message}}"));
+        c.wait(&format!("an Event says: {why}"), PATIENCE, || Ok(told()?.contains(why)))?;
+        ensure!(c.field(&format!("pod {pod}"), ".status.phase")? == "Pending", "{pod} does not wait");
+    }
+    c.wait("the second round ends well", PATIENCE, || Ok(c.field("pod anew", ".status.phase")? == "Succeeded"))?;
+    let restarts = c.field("pod anew", "..restartCount")?;
+    ensure!(words(&restarts) == "1 1 1", "restarts of its three containers: {restarts}");
+    c.k("delete pod/named pod/boxed pod/long pod/anew runtimeclass/plain runtimeclass/boxed --timeout=60s").map(drop)
+}

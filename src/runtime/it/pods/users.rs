@@ -1,0 +1,133 @@
+//! Pods with user namespaces of their own.
+
+use crate::common::{output, request, supervisor_of, traces};
+use crate::kit::{Machine, exit, log, pod, status};
+use raftsman_runtime::LocalPods;
+use raftsman_runtime::border::{ContainerSpec, LogOptions, Mount, MountSource, PodSpec, Pods as _, RuntimeError};
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::Path;
+use std::time::Duration;
+
+fn own(uid: &str) -> PodSpec {
+    PodSpec { own_users: true, ..pod(uid) }
+}
+
+fn mount(source: &Path, target: &str, read_only: bool) -> Mount {
+    let source = MountSource::Bind(source.to_owned());
+    Mount { source, target: target.into(), read_only, all_read_only: false, propagation: Default::default() }
+}
+
+async fn run(pods: &LocalPods, uid: &str, container: &str, script: &str) -> String {
+    let (code, text) = output(pods, uid, request(container, &format!("({script}) 2>&1"), false)).await;
+    assert_eq!(code, 0, "{script}: {text}");
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// The log of a container that runs to its end.
+async fn once(pods: &LocalPods, spec: &ContainerSpec) -> String {
+    pods.start_container("a", spec).await.unwrap();
+    let code = exit(pods, "a", &spec.name).await.code;
+    let text = log(pods, "a", &spec.name, LogOptions::default()).await;
+    assert_eq!(code, 0, "{text}");
+    text
+}
+
+/// Who the container's first process is on the host.
+async fn outside(pods: &LocalPods, uid: &str, container: &str) -> u32 {
+    let pid = status(pods, uid, container).await.pid.unwrap();
+    let text = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    text.lines().find_map(|line| line.strip_prefix("Uid:")?.split_whitespace().next()?.parse().ok()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn root_inside_is_nobody_outside_and_files_have_their_owners() {
+    let machine = Machine::new().await;
+    let pods = machine.agent().await;
+    let volume = machine.directory.join("volume");
+    fs::create_dir(&volume).unwrap();
+    fs::write(volume.join("secret"), "kept").unwrap();
+    chown(volume.join("secret"), Some(0), Some(2000)).unwrap();
+    fs::set_permissions(volume.join("secret"), fs::Permissions::from_mode(0o640)).unwrap();
+    let mut main = machine.shell("main", "exec sleep 1000");
+    main.mounts = vec![mount(&volume, "/data", false), mount(&volume, "/read", true)];
+    main.limits.oom_score_adj = Some(777);
+    main.security.add_capabilities = vec!["SYS_ADMIN".to_owned(), "NET_ADMIN".to_owned()];
+    for uid in ["a", "b"] {
+        let sysctls = vec![("kernel.shm_rmid_forced".to_owned(), "1".to_owned())];
+        pods.create_pod(&PodSpec { sysctls, ..own(uid) }).await.unwrap();
+        pods.start_container(uid, &main).await.unwrap();
+    }
+    let (first, other) = (outside(&pods, "a", "main").await, outside(&pods, "b", "main").await);
+    assert!(first.min(other) >= 65_536 && first.abs_diff(other) >= 65_536, "{first} {other}");
+    let inside = async |script: &str| run(&pods, "a", "main", script).await;
+    assert_eq!(inside("id -u; cat /proc/self/uid_map").await, format!("0 0 {first} 65536"), "a command is inside too");
+    assert_eq!(inside("cat /proc/1/oom_score_adj /proc/self/oom_score_adj").await, "777 777");
+    assert_eq!(inside("stat -c %u:%g / /bin/busybox /etc/hosts /dev/shm /data/secret").await, "0:0 0:0 0:0 0:0 0:2000");
+    inside("touch /new /etc/passwd /dev/shm/x /data/made && busybox chown 7:8 /data/made").await;
+    let made = fs::metadata(volume.join("made")).unwrap();
+    assert_eq!((made.uid(), made.gid()), (7, 8));
+    // The pod's namespaces are its root's; what is read-only stays so.
+    let script = "ip link set lo mtu 1400 && hostname other && hostname && cat /proc/sys/kernel/shm_rmid_forced";
+    assert_eq!(inside(script).await, "other 1");
+    assert!(inside("busybox mount -o remount,bind,rw /read; ! touch /read/x").await.contains("Read-only"));
+    let (code, text) = output(&pods, "a", request("main", "tty > /dev/stdout", true)).await;
+    assert!(code == 0 && text.contains("/dev/pts/"), "{text}");
+
+    let mut user = machine.shell("user", "(id -u; cat /data/secret) > /dev/stdout; echo bye > /dev/termination-log");
+    user.mounts = main.mounts.clone();
+    (user.security.run_as_user, user.security.supplemental_groups) = (Some(101), vec![2000]);
+    (user.security.read_only_root, user.security.no_new_privileges) = (true, true);
+    assert_eq!(once(&pods, &user).await.trim_end(), "101\nkept");
+    assert_eq!(exit(&pods, "a", "user").await.message, "bye\n");
+    let mut wide = ContainerSpec { tty: true, ..machine.shell("wide", "tty; cat /proc/self/uid_map") };
+    wide.security.privileged = true;
+    let text = once(&pods, &wide).await;
+    assert!(text.contains("/dev/pts/") && text.contains(&first.to_string()), "{text}");
+    for uid in ["a", "b"] {
+        pods.remove_pod(uid).await.unwrap();
+    }
+    assert_eq!(traces(&machine), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_keeps_its_user_namespace_whatever_becomes_of_agent_and_supervisor() {
+    let machine = Machine::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&PodSpec { share_pid: true, ..own("a") }).await.unwrap();
+    pods.start_container("a", &machine.shell("one", "exec sleep 1001")).await.unwrap();
+    let namespaces = "for kind in user pid net; do busybox readlink /proc/self/ns/$kind; done; cat /proc/1/comm";
+    let before = run(&pods, "a", "one", namespaces).await;
+    assert!(before.ends_with(" pause"), "{before}");
+    drop(pods);
+    let pods = machine.agent().await;
+    let (old, mut events) = (supervisor_of(&machine, "a"), pods.events());
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(old), nix::sys::signal::Signal::SIGKILL).unwrap();
+    while supervisor_of(&machine, "a") == old || !pods.pod("a").await.unwrap().ready {
+        tokio::time::timeout(Duration::from_secs(30), events.recv()).await.unwrap().unwrap();
+    }
+    pods.start_container("a", &machine.shell("two", "exec sleep 1002")).await.unwrap();
+    for container in ["one", "two"] {
+        assert_eq!(run(&pods, "a", container, namespaces).await, before, "{container}");
+    }
+    assert_eq!(outside(&pods, "a", "one").await, outside(&pods, "a", "two").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn proc_is_unmasked_on_request_and_what_cannot_be_mapped_waits() {
+    let machine = Machine::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&own("a")).await.unwrap();
+    for (name, unmasked) in [("masked", false), ("open", true)] {
+        let mut spec = machine.shell(name, "grep -c ' /proc/' /proc/self/mountinfo || true");
+        spec.security.unmasked_proc = unmasked;
+        assert_eq!(once(&pods, &spec).await == "0\n", unmasked, "{name}");
+    }
+    let mut spec = machine.shell("waits", "true");
+    spec.mounts = vec![mount(Path::new("/proc"), "/host", true)];
+    let error = pods.start_container("a", &spec).await.unwrap_err();
+    let says = |why: &str| why.contains("the volume at /host (/proc) cannot be mounted with mapped ids");
+    assert!(matches!(&error, RuntimeError::Transient(why) if says(why)), "{error}");
+    assert!(pods.pod("a").await.unwrap().containers.iter().all(|run| run.name != "waits"), "it counts as no run");
+    once(&pods, &ContainerSpec { mounts: Vec::new(), ..spec }).await;
+}

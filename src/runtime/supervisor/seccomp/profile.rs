@@ -1,0 +1,210 @@
+//! A profile of the node's own (`Localhost`), in the form of the OCI runtime specification.
+
+use super::Program;
+use seccompiler::{
+    SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule, TargetArch,
+    sock_filter,
+};
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use syscalls::Sysno;
+
+/// What a part of the program ends with where none of its rules applies. No profile can say it: error numbers have 12 bits.
+const NO_RULE: SeccompAction = SeccompAction::Trace(0xffff);
+const MOST_ERRNO: u32 = 4095;
+/// Calls of the x32 ABI have this bit, and the architecture of ordinary ones.
+const X32: u32 = 0x4000_0000;
+
+const LOAD: u16 = (libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16;
+const JUMP: u16 = (libc::BPF_JMP | libc::BPF_JA) as u16;
+const JUMP_IF_GREATER: u16 = (libc::BPF_JMP | libc::BPF_JGT | libc::BPF_K) as u16;
+const RETURN: u16 = (libc::BPF_RET | libc::BPF_K) as u16;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Profile {
+    default_action: String,
+    default_errno_ret: Option<u32>,
+    syscalls: Option<Vec<Calls>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Calls {
+    names: Vec<String>,
+    action: String,
+    errno_ret: Option<u32>,
+    args: Option<Vec<Argument>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Argument {
+    index: u8,
+    #[serde(default)]
+    value: u64,
+    #[serde(default)]
+    value_two: u64,
+    op: String,
+}
+
+/// Rules by the number of their call; none: whatever its arguments are.
+type Rules = BTreeMap<i64, Vec<SeccompRule>>;
+
+/// The program of a profile's text.
+pub(crate) fn compile(text: &[u8]) -> io::Result<Program> {
+    let profile: Profile = serde_json::from_slice(text)?;
+    let otherwise = action(&profile.default_action, profile.default_errno_ret)?;
+    // In the kernel's order: where two rules apply, the stricter one counts.
+    let mut parts: BTreeMap<i32, (SeccompAction, Rules)> = BTreeMap::new();
+    for calls in profile.syscalls.iter().flatten() {
+        let action = action(&calls.action, calls.errno_ret)?;
+        let rules = rules(calls.args.as_deref().unwrap_or_default())?;
+        let (_, part) = parts.entry(u32::from(action.clone()) as i32).or_insert((action, Rules::new()));
+        // Profiles name the calls of all processors.
+        for call in calls.names.iter().filter_map(|name| number(name)) {
+            match part.get_mut(&call) {
+                Some(known) if known.is_empty() || rules.is_empty() => known.clear(),
+                Some(known) => known.extend(rules.iter().cloned()),
+                None => drop(part.insert(call, rules.clone())),
+            }
+        }
+    }
+    // As with runc, a call that is newer than all that a list of allowed ones names is "not there": libraries then use older ones.
+    let refuses = !matches!(otherwise, SeccompAction::Allow | SeccompAction::Log | SeccompAction::Trace(_));
+    let newest = parts.values().filter_map(|(_, rules)| rules.keys().next_back()).max().filter(|_| refuses);
+    let mut program = vec![
+        statement(LOAD, 0),
+        sock_filter { code: JUMP_IF_GREATER, jt: 0, jf: 1, k: newest.map_or(X32 - 1, |newest| *newest as u32) },
+        statement(RETURN, SeccompAction::Errno(libc::ENOSYS as u32).into()),
+    ];
+    for (action, rules) in parts.into_values() {
+        program.extend(part(action, rules)?);
+    }
+    program.push(statement(RETURN, otherwise.into()));
+    if program.len() > libc::BPF_MAXINSNS as usize {
+        return Err(io::Error::other("it has more rules than the kernel takes"));
+    }
+    Ok(program)
+}
+
+/// seccompiler's programs have one action each: where one finds no rule, it goes on with what follows it.
+fn part(action: SeccompAction, rules: Rules) -> io::Result<Program> {
+    let arch = TargetArch::try_from(std::env::consts::ARCH).map_err(io::Error::other)?;
+    let filter = SeccompFilter::new(rules, NO_RULE, action, arch).map_err(io::Error::other)?;
+    let mut program = Program::try_from(filter).map_err(io::Error::other)?;
+    for (left, instruction) in (0..).zip(program.iter_mut().rev()) {
+        if *instruction == statement(RETURN, NO_RULE.into()) {
+            *instruction = statement(JUMP, left);
+        }
+    }
+    Ok(program)
+}
+
+fn statement(code: u16, k: u32) -> sock_filter {
+    sock_filter { code, jt: 0, jf: 0, k }
+}
+
+fn number(name: &str) -> Option<i64> {
+    match name {
+        // The crate has another name for it on some processors.
+        "newfstatat" => Some(libc::SYS_newfstatat),
+        name => name.parse::<Sysno>().ok().map(|call| call.id().into()),
+    }
+}
+
+fn action(name: &str, errno: Option<u32>) -> io::Result<SeccompAction> {
+    let errno = errno.unwrap_or(libc::EPERM as u32);
+    if errno > MOST_ERRNO {
+        return Err(io::Error::other(format!("{errno} is no error number")));
+    }
+    Ok(match name {
+        "SCMP_ACT_ALLOW" => SeccompAction::Allow,
+        "SCMP_ACT_LOG" => SeccompAction::Log,
+        "SCMP_ACT_ERRNO" => SeccompAction::Errno(errno),
+        "SCMP_ACT_TRACE" => SeccompAction::Trace(errno),
+        "SCMP_ACT_TRAP" => SeccompAction::Trap,
+        "SCMP_ACT_KILL" | "SCMP_ACT_KILL_THREAD" => SeccompAction::KillThread,
+        "SCMP_ACT_KILL_PROCESS" => SeccompAction::KillProcess,
+        other => return Err(io::Error::other(format!("the action {other:?} is not supported"))),
+    })
+}
+
+/// All conditions must hold; as with runc, one of them if several are about the same argument.
+fn rules(arguments: &[Argument]) -> io::Result<Vec<SeccompRule>> {
+    let conditions = arguments.iter().map(condition).collect::<io::Result<Vec<_>>>()?;
+    let distinct = arguments.iter().map(|argument| argument.index).collect::<BTreeSet<_>>().len();
+    let together = if distinct == arguments.len() { distinct.max(1) } else { 1 };
+    conditions.chunks(together).map(|all| SeccompRule::new(all.to_vec()).map_err(io::Error::other)).collect()
+}
+
+fn condition(argument: &Argument) -> io::Result<SeccompCondition> {
+    let (operator, value) = match argument.op.as_str() {
+        "SCMP_CMP_EQ" => (SeccompCmpOp::Eq, argument.value),
+        "SCMP_CMP_NE" => (SeccompCmpOp::Ne, argument.value),
+        "SCMP_CMP_LT" => (SeccompCmpOp::Lt, argument.value),
+        "SCMP_CMP_LE" => (SeccompCmpOp::Le, argument.value),
+        "SCMP_CMP_GT" => (SeccompCmpOp::Gt, argument.value),
+        "SCMP_CMP_GE" => (SeccompCmpOp::Ge, argument.value),
+        "SCMP_CMP_MASKED_EQ" => (SeccompCmpOp::MaskedEq(argument.value), argument.value_two),
+        other => return Err(io::Error::other(format!("{other:?} is no operator"))),
+    };
+    SeccompCondition::new(argument.index, SeccompCmpArgLen::Qword, operator, value).map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use nix::errno::Errno;
+    use serde_json::{Value, json};
+
+    /// What these calls end with, in a thread that has the profile.
+    fn errors<const N: usize>(profile: &Value, calls: [(i64, i64); N]) -> [Option<Errno>; N] {
+        let program = compile(profile.to_string().as_bytes()).unwrap();
+        let filtered = std::thread::spawn(move || {
+            nix::sys::prctl::set_no_new_privs().unwrap();
+            super::super::load(&program).unwrap();
+            // SAFETY: the calls of these tests take an integer or nothing.
+            calls.map(|(call, argument)| Errno::result(unsafe { libc::syscall(call, argument) }).err())
+        });
+        filtered.join().unwrap()
+    }
+
+    #[test]
+    fn each_rule_has_its_own_action_and_the_stricter_one_counts() {
+        let is = |value: u64| json!({"index": 0, "value": value, "op": "SCMP_CMP_EQ"});
+        let profile = json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [
+            {"names": ["getppid", "getsid"], "action": "SCMP_ACT_LOG"},
+            {"names": ["getppid", "of_another_processor"], "action": "SCMP_ACT_ERRNO"},
+            {"names": ["getsid"], "action": "SCMP_ACT_ERRNO", "errnoRet": 28, "args": [is(1), is(2)]},
+            {"names": ["getpgid"], "action": "SCMP_ACT_ERRNO", "errnoRet": 5,
+                "args": [{"index": 0, "value": 6, "valueTwo": 4, "op": "SCMP_CMP_MASKED_EQ"}]},
+        ]});
+        let (sid, group) = (libc::SYS_getsid, libc::SYS_getpgid);
+        assert_eq!(
+            errors(&profile, [(libc::SYS_getppid, 0), (sid, 0), (sid, 1), (sid, 2), (group, 5), (group, 0)]),
+            [Some(Errno::EPERM), None, Some(Errno::ENOSPC), Some(Errno::ENOSPC), Some(Errno::EIO), None]
+        );
+    }
+
+    #[test]
+    fn what_a_list_does_not_name_is_refused_or_not_there() {
+        let older = Sysno::iter().filter(|call| i64::from(call.id()) < libc::SYS_pidfd_open && *call != Sysno::getppid);
+        let names: Vec<&str> = older.map(|call| call.name()).collect();
+        let profile = json!({"defaultAction": "SCMP_ACT_ERRNO", "defaultErrnoRet": 13,
+            "syscalls": [{"names": names, "action": "SCMP_ACT_ALLOW"}]});
+        assert_eq!(
+            errors(&profile, [(libc::SYS_getpid, 0), (libc::SYS_getppid, 0), (libc::SYS_pidfd_open, -1)]),
+            [None, Some(Errno::EACCES), Some(Errno::ENOSYS)]
+        );
+    }
+
+    #[test]
+    fn what_cannot_be_carried_out_is_named() {
+        let refused = |profile: Value| compile(profile.to_string().as_bytes()).unwrap_err().to_string();
+        assert!(refused(json!({"defaultAction": "SCMP_ACT_NOTIFY"})).contains("SCMP_ACT_NOTIFY"));
+        assert!(refused(json!({"syscalls": []})).contains("defaultAction"));
+    }
+}

@@ -1,0 +1,43 @@
+//! User namespaces: finding the owner of another namespace, and mounts that show files with its ids.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+
+/// The user namespace that owns this namespace (ioctl_ns(2)).
+pub(crate) fn owner_of(namespace: &File) -> io::Result<File> {
+    const NS_GET_USERNS: libc::Ioctl = 0xb701;
+    // SAFETY: a valid descriptor; the request takes no argument.
+    let fd = unsafe { libc::ioctl(namespace.as_raw_fd(), NS_GET_USERNS) };
+    if fd < 0 {
+        return Err(super::os_error("NS_GET_USERNS"));
+    }
+    // SAFETY: the descriptor was just returned to us.
+    Ok(unsafe { File::from_raw_fd(fd) })
+}
+
+/// Has the top of a detached tree show what belongs to id N on the disk as belonging to id N of this user namespace.
+pub(crate) fn map_ids(tree: &OwnedFd, users: &File) -> io::Result<()> {
+    set(tree, libc::MOUNT_ATTR_IDMAP, 0, users.as_raw_fd() as u64)
+}
+
+/// Makes the top of a detached tree read-only, or all of it.
+pub(crate) fn make_read_only(tree: &OwnedFd, all: bool) -> io::Result<()> {
+    set(tree, libc::MOUNT_ATTR_RDONLY, if all { libc::AT_RECURSIVE } else { 0 }, 0)
+}
+
+fn set(tree: &OwnedFd, attr_set: u64, flags: libc::c_int, userns_fd: u64) -> io::Result<()> {
+    let attributes = libc::mount_attr { attr_set, attr_clr: 0, propagation: 0, userns_fd };
+    // SAFETY: the descriptor is valid, the path ends in NUL, and the structure is valid for the size that is given.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_mount_setattr,
+            tree.as_raw_fd(),
+            c"".as_ptr(),
+            libc::AT_EMPTY_PATH | flags,
+            &attributes as *const libc::mount_attr,
+            size_of::<libc::mount_attr>(),
+        )
+    };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
