@@ -209,7 +209,7 @@ async fn roles(config: HostConfig) -> anyhow::Result<()> {
     let master = async {
         if config.is(Role::Master) {
             let (send, urgent) = (raftsman_runtime::send_frame, raftsman_runtime::urge_thread);
-            raftsman_master::run(config.clone(), shutdown.clone(), send, urgent).await?;
+            raftsman_master::run(config.clone(), shutdown.clone(), send, urgent, raftsman_runtime::resend_soon).await?;
         }
         anyhow::Ok(())
     };

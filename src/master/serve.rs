@@ -25,6 +25,7 @@ use raftsman_state::level::LEVEL;
 use raftsman_store::border::StoreError;
 use raftsman_store::{MemberAddress, PeerTls, Profile, RaftStore, Register, Sealing, StoreConfig};
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -32,8 +33,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 /// Runs this host's master until `shutdown` fires: leadership is handed over, and the virtual address with it, answers under way
-/// are finished, and last the store stops. `send` announces the virtual address, and
-/// `urgent` is the store's ([`StoreConfig::urgent`]).
+/// are finished, and last the store stops. `send` announces the virtual address, `urgent` is the store's
+/// ([`StoreConfig::urgent`]), and `prepare_socket` is given the sockets between this master and other hosts of the cluster.
 ///
 /// # Errors
 /// What keeps it from running, or ended it.
@@ -42,6 +43,7 @@ pub async fn run(
     shutdown: CancellationToken,
     send: SendFrame,
     urgent: fn(i32, bool),
+    prepare_socket: fn(BorrowedFd<'_>),
 ) -> Result<(), MasterError> {
     let me = own_master(&config)?;
     let pems = Pems::read(&config.pki)?;
@@ -51,9 +53,10 @@ pub async fn run(
         listener => listener.ok(), // `kubernetes.default` from the host itself; another cluster's master may hold it.
     };
     let peer_listener = listen(config.address, config.ports.peer).await?;
+    prepare_socket(peer_listener.as_fd());
     let virtual_door = virtual_door(&config)?;
 
-    let mut settings = StoreConfig { urgent, ..store_config(&config, &me, &pems)? };
+    let mut settings = StoreConfig { urgent, prepare_socket, ..store_config(&config, &me, &pems)? };
     if let Some((_, door)) = &virtual_door {
         settings.farewell = door.clone();
     }

@@ -26,7 +26,7 @@ pub use parts::mount_part;
 pub use pods::{LocalPods, PodsConfig, has_app_armor, purge};
 pub use preflight::{has_user_namespaces, old_kernel, preflight};
 pub use remote::{RemoteMount, mount_remote};
-pub use sys::{ask_link, mounts_below, private_directory, send_frame};
+pub use sys::{ask_link, mounts_below, private_directory, resend_soon, send_frame};
 pub use watch::DirectoryWatch;
 
 /// Time since the machine was started, on CLOCK_BOOTTIME: what promises are measured by.

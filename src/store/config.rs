@@ -5,6 +5,7 @@ use crate::register::Register;
 use crate::sealing::Sealing;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -51,6 +52,8 @@ pub struct StoreConfig {
     /// Puts a thread of this process, by the kernel's number, before all ordinary ones of the machine, or back among them, where it
     /// interrupts nobody. The one that carries votes and heartbeats is first only while it is kept waiting.
     pub urgent: fn(i32, bool),
+    /// Is given each socket by which Raft reaches another member, to set what takes system calls that this crate does not make.
+    pub prepare_socket: fn(BorrowedFd<'_>),
     /// Who is told before this member gives the leadership away.
     pub farewell: Arc<dyn Farewell>,
     /// What this program can do ([`raftsman_state::level`]).
@@ -88,6 +91,7 @@ impl StoreConfig {
             max_proposal_bytes: 64 << 20,
             lease_reads: true,
             urgent: |_, _| (),
+            prepare_socket: |_| (),
             farewell: Arc::new(()),
             level: raftsman_state::level::LEVEL,
             history: HistoryLimits::default(),

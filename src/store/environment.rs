@@ -31,7 +31,8 @@ impl Environment {
         let timing = Timing::of(config.profile);
         let clients =
             PeerClients::new(&config.cluster_id, config.member, config.tls.clone(), timing, thread.handle().clone())
-                .map_err(StoreError::Storage)?;
+                .map_err(StoreError::Storage)?
+                .preparing(config.prepare_socket);
         Ok(Self {
             runner: Runner::Threads(thread),
             transport: Arc::new(clients),

@@ -7,6 +7,7 @@ use raftsman_proto::v1::agent_server::AgentServer;
 use raftsman_proto::v1::image_store_server::ImageStoreServer;
 use raftsman_proto::v1::layers_server::LayersServer;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -76,6 +77,7 @@ pub async fn serve(
         .timeout(HANDSHAKE);
     let mut server = Server::builder().tcp_nodelay(true).tls_config(tls).map_err(|error| failed(error.to_string()))?;
     let listener = TcpListener::bind(address).await.map_err(|error| failed(error.to_string()))?;
+    raftsman_runtime::resend_soon(listener.as_fd());
     let administrators = only(Some(ADMINISTRATORS), "masters and administrators");
     let router = server
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))

@@ -6,15 +6,18 @@ use super::session::{Speaker, session};
 use crate::contain::caught;
 use crate::error::AgentError;
 use crate::promise::Standing;
+use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
 use parking_lot::RwLock;
 use rand::Rng;
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity as TlsIdentity};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity as TlsIdentity, Uri};
 use x509_parser::pem::parse_x509_pem;
 
 const CONNECT: Duration = Duration::from_secs(1);
@@ -169,10 +172,17 @@ impl Client {
 /// Connects, or gives up: the endpoint's own bound ends with TCP's handshake, and a master that is lost during that of TLS
 /// never says another word.
 pub(crate) async fn reach(endpoint: &Endpoint) -> Result<Channel, String> {
-    match tokio::time::timeout(HANDSHAKE, endpoint.connect()).await {
+    match tokio::time::timeout(HANDSHAKE, endpoint.connect_with_connector(tower::service_fn(connect))).await {
         Ok(connected) => connected.map_err(|error| chain(&error)),
         Err(_) => Err(format!("the connection was not ready within {HANDSHAKE:?}")),
     }
+}
+
+async fn connect(to: Uri) -> std::io::Result<TokioIo<TcpStream>> {
+    let stream = TcpStream::connect(to.authority().map_or("", |address| address.as_str())).await?;
+    stream.set_nodelay(true)?;
+    raftsman_runtime::resend_soon(stream.as_fd());
+    Ok(TokioIo::new(stream))
 }
 
 /// An error with its causes.

@@ -16,6 +16,7 @@ mod pipes;
 mod priority;
 mod process;
 mod readiness;
+mod resend;
 mod sockets;
 mod terminal;
 mod users;
@@ -47,6 +48,7 @@ pub(crate) use process::{
     PidFd, Waited, become_subreaper, children, ended_child, kill_pid, session_of, start_time, state_of, wait_child,
 };
 pub(crate) use readiness::register;
+pub use resend::resend_soon;
 pub(crate) use sockets::{bind_listener, connect_path, loopback_up, recv_with_fds, send_with_fds};
 pub(crate) use terminal::set_terminal_size;
 pub(crate) use users::{make_read_only, map_ids, owner_of};

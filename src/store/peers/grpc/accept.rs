@@ -182,7 +182,7 @@ mod tests {
             assert!(matches!(ended, Ok(Ok(0) | Err(_))), "connection {number} is kept");
         }
         let member = Member { name: "m1".into(), address: address.to_string() };
-        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE, HANDSHAKE)).unwrap();
+        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE, HANDSHAKE), |_| ()).unwrap();
         let (peer, served) = tokio::join!(connector.connect(), of_peers.recv());
         assert!(peer.is_ok() && served.unwrap().is_ok());
         running.abort();
@@ -198,7 +198,7 @@ mod tests {
         let _silent = TcpStream::connect(address).await.unwrap();
 
         let member = Member { name: "m1".into(), address: address.to_string() };
-        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE, HANDSHAKE)).unwrap();
+        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE, HANDSHAKE), |_| ()).unwrap();
         let (peer, served) = tokio::join!(connector.connect(), of_peers.recv());
         assert_eq!(served.unwrap().unwrap().get_ref().1.alpn_protocol(), Some(b"h2".as_slice()));
         drop(peer.unwrap());

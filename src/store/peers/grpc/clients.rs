@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use raftsman_proto::v1::peers_client::PeersClient;
 use std::collections::HashMap;
 use std::fmt::Display;
+use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tonic::metadata::{Ascii, MetadataValue};
@@ -41,6 +42,7 @@ pub(crate) struct PeerClients {
     runtime: tokio::runtime::Handle,
     peers: Mutex<HashMap<u64, (Member, Arc<GrpcPeer>)>>,
     lineage: Arc<AtomicU64>,
+    prepare: fn(BorrowedFd<'_>),
 }
 
 impl PeerClients {
@@ -57,7 +59,21 @@ impl PeerClients {
     ) -> Result<Self, String> {
         let cluster = super::cluster(cluster)?;
         let member = MetadataValue::from(member);
-        Ok(Self { cluster, member, tls, timing, runtime, peers: Mutex::default(), lineage: Arc::default() })
+        Ok(Self {
+            cluster,
+            member,
+            tls,
+            timing,
+            runtime,
+            peers: Mutex::default(),
+            lineage: Arc::default(),
+            prepare: |_| (),
+        })
+    }
+
+    /// See [`crate::StoreConfig::prepare_socket`].
+    pub(crate) fn preparing(self, prepare: fn(BorrowedFd<'_>)) -> Self {
+        Self { prepare, ..self }
     }
 
     fn endpoint(&self, uri: String) -> Result<Endpoint, tonic::transport::Error> {
@@ -75,7 +91,7 @@ impl PeerClients {
     fn raft_client(&self, member: &Member) -> Result<Client, String> {
         let wrong = |error: &dyn Display| format!("peer {} at {}: {error}", member.name, member.address);
         let patience = (self.timing.connect, self.timing.connect * HANDSHAKE);
-        let connector = PeerConnector::new(&self.tls, member, patience).map_err(|error| wrong(&error))?;
+        let connector = PeerConnector::new(&self.tls, member, patience, self.prepare).map_err(|error| wrong(&error))?;
         // The connector does the TLS.
         let endpoint = self.endpoint(format!("http://{}", member.address)).map_err(|error| wrong(&error))?;
         let endpoint = endpoint.connect_timeout(patience.0 + patience.1);

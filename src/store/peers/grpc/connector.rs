@@ -7,6 +7,7 @@ use crate::peers::grpc::accept::{certificates, key};
 use crate::raft::types::Member;
 use hyper_util::rt::TokioIo;
 use std::io;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -23,10 +24,16 @@ pub(super) struct PeerConnector {
     address: Arc<str>,
     /// A connection, and a handshake, may take so long each.
     patience: (Duration, Duration),
+    prepare: fn(BorrowedFd<'_>),
 }
 
 impl PeerConnector {
-    pub(super) fn new(tls: &PeerTls, member: &Member, patience: (Duration, Duration)) -> io::Result<Self> {
+    pub(super) fn new(
+        tls: &PeerTls,
+        member: &Member,
+        patience: (Duration, Duration),
+        prepare: fn(BorrowedFd<'_>),
+    ) -> io::Result<Self> {
         let mut roots = RootCertStore::empty();
         for certificate in certificates(&tls.ca)? {
             roots.add(certificate).map_err(io::Error::other)?;
@@ -37,13 +44,20 @@ impl PeerConnector {
         // The second is what is agreed upon; the first only tells.
         config.alpn_protocols = vec![PEER.to_vec(), b"h2".to_vec()];
         let name = ServerName::try_from(member.name.clone()).map_err(io::Error::other)?;
-        Ok(Self { tls: TlsConnector::from(Arc::new(config)), name, address: member.address.as_str().into(), patience })
+        Ok(Self {
+            tls: TlsConnector::from(Arc::new(config)),
+            name,
+            address: member.address.as_str().into(),
+            patience,
+            prepare,
+        })
     }
 
     pub(super) async fn connect(self) -> io::Result<TokioIo<Gathering<TlsStream<TcpStream>>>> {
         let (connecting, shaking) = self.patience;
         let stream = within(connecting, TcpStream::connect(&*self.address)).await?;
         stream.set_nodelay(true)?;
+        (self.prepare)(stream.as_fd());
         // One that accepts and then hangs would keep this connection for ever.
         Ok(TokioIo::new(Gathering::new(within(shaking, self.tls.connect(self.name, stream)).await?)))
     }
