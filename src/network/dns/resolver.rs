@@ -98,6 +98,7 @@ impl Keeper {
                 }
             };
             tokio::select! {
+                biased; // Once the agent has let go, a process that ends is not started again.
                 wish = wishes.recv() => {
                     let Some((wish, done)) = wish else { return };
                     // Who asked may not wait any more.

@@ -101,7 +101,12 @@ pub struct Host {
     pub number: u8,
     pub netns: Netns,
     pub network: LinuxNetwork,
+    /// Dropped after the network, which starts a resolver again that ends before it.
+    _resolver: EndResolver,
 }
+
+/// Ends the resolver of a directory when it is dropped.
+struct EndResolver(PathBuf);
 
 impl Host {
     pub async fn restart(&mut self) {
@@ -140,20 +145,9 @@ impl Host {
     }
 }
 
-impl Drop for Lab {
+impl Drop for EndResolver {
     fn drop(&mut self) {
-        let resolvers: Vec<_> = self.hosts.iter().map(|host| host.resolver().directory).collect();
-        // Their networks first: they start again what ends without them.
-        self.hosts.clear();
-        for directory in resolvers {
-            raftsman_network::end_resolver(&directory).ok();
-        }
-    }
-}
-
-impl Drop for Host {
-    fn drop(&mut self) {
-        raftsman_network::end_resolver(&self.resolver().directory).ok();
+        raftsman_network::end_resolver(&self.0).ok();
     }
 }
 
@@ -277,7 +271,7 @@ impl Lab {
             handle.route().add(default).execute().await.unwrap();
         }
         let network = network(&netns).await;
-        Host { ip, ip6, number, netns, network }
+        Host { ip, ip6, number, _resolver: EndResolver(resolver(&netns).directory), netns, network }
     }
 
     pub async fn pod(&self, host: usize, name: &str) -> Pod {
