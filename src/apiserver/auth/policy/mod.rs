@@ -26,7 +26,14 @@ pub async fn make_default_roles(api: &Api, caller: &Caller, wanted: fn(&str) -> 
             let there = view.get(&target.named_as(object.text("metadata.name")).key()).is_some();
             (!there).then_some((target, object))
         });
-    let made = missing.map(|(target, object)| async move {
+    // A controller fills in the rules of these at once, which it may only when its own role is there.
+    let (aggregated, plain) = missing.partition(|(_, object)| object.has("aggregationRule"));
+    make(api, caller, plain).await?;
+    make(api, caller, aggregated).await
+}
+
+async fn make(api: &Api, caller: &Caller, objects: Vec<(Target, Value)>) -> Result<(), Status> {
+    let made = objects.into_iter().map(|(target, object)| async move {
         match api.create(caller, &target, object, &WriteOptions::default()).await {
             Err(status) if status.reason != "AlreadyExists" => Err(status),
             _ => Ok(()),
@@ -86,6 +93,23 @@ fn subject(text: &str) -> Option<Value> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[tokio::test]
+    async fn roles_that_a_controller_fills_come_after_its_right_to_do_so() {
+        let store = std::sync::Arc::new(raftsman_store::memory::MemoryStore::default());
+        let (api, caller) = (Api::new(store, crate::ApiConfig::default()), Caller { term: None, ..Caller::leader(0) });
+        crate::bootstrap(&api, &caller).await.unwrap();
+        make_default_roles(&api, &caller, |_| true).await.unwrap();
+        let view = api.store().view();
+        let made = |plural: &str, name: &str| {
+            view.get(&Target::named(GROUP, "v1", plural, "", name).unwrap().key()).unwrap().revision
+        };
+        let own = "system:controller:clusterrole-aggregation-controller";
+        let right = made("clusterroles", own).max(made("clusterrolebindings", own));
+        for role in ["admin", "edit", "view"] {
+            assert!(made("clusterroles", role) > right, "{role} is there before anybody may fill it");
+        }
+    }
 
     #[test]
     fn every_default_is_a_valid_object() {
