@@ -105,7 +105,7 @@ impl Ear {
         }
         let mut changes: Vec<&Arc<Change>> = Vec::new();
         let mut compacted = false;
-        for (resource, _) in view.tables() {
+        for (resource, _) in view.tables_after(after) {
             match view.changes_after(resource, after) {
                 Ok(news) => changes.extend(news),
                 Err(_) => compacted = true,

@@ -55,6 +55,25 @@ fn each_change_takes_the_next_revision_and_carries_it() {
 }
 
 #[test]
+fn a_table_with_nothing_left_goes_and_who_asks_from_before_is_told() {
+    let mut state = State::default();
+    let (pod, custom) = (key("pods", "a"), key("example.com/slas", "a"));
+    state.apply(1, &txn(vec![put(&pod, "1"), put(&custom, "2"), delete(&custom)]));
+    let all = |resource: &Resource| Op::Compact { resource: resource.clone(), floor: u64::MAX };
+    state.apply(1, &txn(vec![all(&pod.resource), all(&custom.resource)]));
+    let view = state.view();
+    assert_eq!(view.tables().map(|(resource, _)| resource).collect::<Vec<_>>(), [&pod.resource]);
+    assert_eq!((view.tables_after(2).count(), view.tables_after(3).count()), (2, 1));
+    assert_eq!(view.changes_after(&custom.resource, 2).err().map(|compacted| compacted.floor), Some(3));
+    // A kind of the same name begins above what is forgotten.
+    state.apply(1, &txn(vec![put(&custom, "3")]));
+    let view = state.view();
+    assert_eq!((view.tables().count(), view.tables_after(0).count()), (2, 2));
+    assert!(view.changes_after(&custom.resource, 2).is_err());
+    assert_eq!(view.changes_after(&custom.resource, 3).unwrap().count(), 1);
+}
+
+#[test]
 fn compares_hold_or_nothing_changes() {
     let a = key("pods", "a");
     let none = key("pods", "none");
@@ -272,7 +291,7 @@ impl Stored {
 fn seen(state: &State) -> Vec<String> {
     let view = state.view();
     let mut out = vec![format!("{} {} {} {}", view.revision(), view.term(), view.epoch(), state.base_floor())];
-    for (resource, table) in view.tables() {
+    for (resource, table) in view.tables_after(0) {
         out.push(format!("{resource} floor {} bytes {}", table.floor(), table.history_bytes()));
         out.extend(table.list(None, None).map(|o| format!("{o:?} {} {:?}", String::from_utf8_lossy(&o.json), o.meta)));
         let changes = table.changes_after(table.floor()).unwrap();

@@ -135,10 +135,11 @@ impl State {
     /// this revision.
     fn install(&mut self, revision: u64, object: Arc<Object>, deleted: bool, keep_history: bool) -> Arc<Change> {
         self.view.revision = self.view.revision.max(revision);
-        let base_floor = self.view.base_floor;
-        let tables = Arc::make_mut(&mut self.view.tables);
+        let View { base_floor, tables, spent, .. } = &mut self.view;
         let key = &object.key;
-        let table = tables.entry(key.resource.clone()).or_insert_with(|| Arc::new(Table::starting_at(base_floor)));
+        let table = Arc::make_mut(tables).entry(key.resource.clone()).or_insert_with(|| {
+            Arc::make_mut(spent).remove(&key.resource).unwrap_or_else(|| Arc::new(Table::starting_at(*base_floor)))
+        });
         let table = Arc::make_mut(table);
         let previous = if deleted { table.remove(&key.object) } else { table.put(object.clone()) };
         let change = Arc::new(Change { revision, object, previous, deleted });
@@ -166,12 +167,9 @@ impl State {
     }
 
     fn compact(&mut self, resource: &Resource, floor: u64, applied: &mut Applied) {
-        let Some(table) = Arc::make_mut(&mut self.view.tables).get_mut(resource).map(Arc::make_mut) else {
+        let Some(mut table) = self.view.table(resource).filter(|table| table.floor() < floor).cloned() else {
             return;
         };
-        if floor <= table.history.floor() {
-            return;
-        }
         for gone in table.history.compact(floor) {
             applied.dropped.extend(gone.previous.as_ref().map(|previous| previous.revision));
             if gone.deleted {
@@ -179,13 +177,21 @@ impl State {
             }
         }
         applied.floors.push((resource.clone(), floor));
+        let tables = Arc::make_mut(&mut self.view.tables);
+        if table.is_empty() && table.history_len() == 0 {
+            tables.remove(resource);
+            Arc::make_mut(&mut self.view.spent).insert(resource.clone(), Arc::new(table));
+            self.view.spent_floor = self.view.spent_floor.max(floor);
+        } else {
+            tables.insert(resource.clone(), Arc::new(table));
+        }
     }
 
     fn begin_epoch(&mut self, revision: u64, epoch: u64, applied: &mut Applied) {
         self.view.epoch = epoch.max(self.view.epoch + 1);
         self.view.revision = self.view.revision.max(revision);
         let floor = self.view.revision;
-        let resources: Vec<Resource> = self.view.tables.keys().cloned().collect();
+        let resources: Vec<Resource> = self.view.tables.keys().chain(self.view.spent.keys()).cloned().collect();
         for resource in resources {
             self.compact(&resource, floor, applied);
         }
@@ -206,18 +212,20 @@ impl State {
         floors: impl IntoIterator<Item = (Resource, u64)>,
         sessions: BTreeMap<u64, SessionRecord>,
     ) -> Self {
-        let tables = floors
+        // Each is empty until something is loaded into it.
+        let spent = floors
             .into_iter()
             .map(|(resource, floor)| (resource, Arc::new(Table::starting_at(floor))))
             .collect::<BTreeMap<_, _>>();
-        let view = View { revision, term, epoch, base_floor, tables: Arc::new(tables), ..View::default() };
+        let spent_floor = spent.values().map(|table| table.floor()).max().unwrap_or(0);
+        let view = View { revision, term, epoch, base_floor, spent: Arc::new(spent), spent_floor, ..View::default() };
         Self { view, sessions, names: SharedNames::default() }
     }
 
     /// Loads one stored change: an object, or `None` for a deletion of what the key held. Ascending revisions only.
     /// A deletion of a key that holds nothing (its object lies below the floor) is skipped.
     pub fn load(&mut self, key: &Key, revision: u64, object: Option<Object>) {
-        let floor = self.view.tables.get(&key.resource).map_or(self.view.base_floor, |table| table.floor());
+        let floor = self.view.table(&key.resource).map_or(self.view.base_floor, Table::floor);
         let deleted = object.is_none();
         let object = object.or_else(|| self.view.get(key).map(|held| held.moved_to(revision)));
         let Some(mut object) = object else { return };

@@ -24,6 +24,11 @@ pub struct View {
     pub(crate) base_floor: u64,
     /// Each behind a pointer: whoever writes to one copies the map with all others in it.
     pub(crate) tables: Arc<BTreeMap<Resource, Arc<Table>>>,
+    /// Tables with neither objects nor history, such as those of kinds that are gone. Only their floor is left, for whoever asks
+    /// from before it. They stand apart so that no write copies them and no reader of changes goes through them.
+    pub(crate) spent: Arc<BTreeMap<Resource, Arc<Table>>>,
+    /// No floor of those is above this.
+    pub(crate) spent_floor: u64,
     /// Each entry behind one pointer: a chunk of the map that is copied for a write counts one reference an entry, and not five.
     pub(crate) index: PersistentMap<Arc<IndexEntry>, ()>,
 }
@@ -57,12 +62,20 @@ impl View {
 
     /// A resource's objects and history; `None` if it never held any.
     pub fn table(&self, resource: &Resource) -> Option<&Table> {
-        self.tables.get(resource).map(|table| &**table)
+        self.tables.get(resource).or_else(|| self.spent.get(resource)).map(|table| &**table)
     }
 
-    /// All tables that ever held an object.
+    /// All resources that have objects or history.
     pub fn tables(&self) -> impl Iterator<Item = (&Resource, &Table)> {
         self.tables.iter().map(|(resource, table)| (resource, &**table))
+    }
+
+    /// Those, and the resources that have nothing any more and may have had something after a revision: all that a reader of
+    /// changes must ask.
+    pub fn tables_after(&self, revision: u64) -> impl Iterator<Item = (&Resource, &Table)> {
+        let spent = (revision < self.spent_floor).then(|| self.spent.iter()).into_iter().flatten();
+        let spent = spent.map(|(resource, table)| (resource, &**table));
+        self.tables().chain(spent.filter(move |(_, table)| revision < table.floor()))
     }
 
     /// Objects of a resource in order, of one namespace or of all.
@@ -84,7 +97,7 @@ impl View {
         resource: &Resource,
         revision: u64,
     ) -> Result<Box<dyn Iterator<Item = &'a Arc<Change>> + Send + 'a>, Compacted> {
-        match self.tables.get(resource) {
+        match self.table(resource) {
             Some(table) => Ok(Box::new(table.changes_after(revision)?)),
             // What it may have held before this epoch is not known.
             None if revision < self.base_floor => Err(Compacted { asked: revision, floor: self.base_floor }),
@@ -97,7 +110,7 @@ impl View {
     /// # Errors
     /// [`Compacted`] when the revision lies below the resource's floor.
     pub fn table_at(&self, resource: &Resource, revision: u64) -> Result<Table, Compacted> {
-        match self.tables.get(resource) {
+        match self.table(resource) {
             Some(table) => table.at(revision),
             None => Table::starting_at(self.base_floor).at(revision),
         }

@@ -75,7 +75,7 @@ pub async fn history(client: Client, recorder: Recorder, mut chance: Chance) {
 
 /// From this revision on everything can be listed.
 pub fn floor(view: &View) -> u64 {
-    view.tables().map(|(_, table)| table.floor()).max().unwrap_or(0)
+    view.tables_after(0).map(|(_, table)| table.floor()).max().unwrap_or(0)
 }
 
 /// Puts down what a member lists exactly at a revision, which lies at its floor or above.

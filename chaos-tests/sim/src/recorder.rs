@@ -69,7 +69,7 @@ pub fn content(view: &View) -> std::collections::BTreeMap<String, u64> {
 /// All that a view shows at an earlier revision; `None`: some of it is compacted.
 pub fn content_at(view: &View, revision: u64) -> Option<std::collections::BTreeMap<String, u64>> {
     let mut content = std::collections::BTreeMap::new();
-    for (resource, _) in view.tables() {
+    for (resource, _) in view.tables_after(revision) {
         let table = view.table_at(resource, revision).ok()?;
         content.extend(table.list(None, None).map(|object| (key(object), value(object))));
     }

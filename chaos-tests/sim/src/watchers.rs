@@ -23,7 +23,7 @@ pub struct Watcher {
 
 /// All changes of a view after a revision, in order; `None`: some are compacted.
 pub fn changes(view: &raftsman_state::View, after: u64) -> Option<Vec<Arc<Change>>> {
-    let resources: Vec<Resource> = view.tables().map(|(resource, _)| resource.clone()).collect();
+    let resources: Vec<Resource> = view.tables_after(after).map(|(resource, _)| resource.clone()).collect();
     let mut found: Vec<Arc<Change>> = Vec::new();
     for resource in resources {
         // A table that appeared later has nothing before its first change.

@@ -47,7 +47,7 @@ impl Ledger {
         if self.accounts.is_empty() || view.revision() == since {
             return;
         }
-        for (resource, _) in view.tables() {
+        for (resource, _) in view.tables_after(since) {
             let Some(measure) = Measure::of(resource.group(), resource.plural()) else { continue };
             let Ok(changes) = view.changes_after(resource, since) else {
                 // What happened is forgotten: whoever counts these begins anew.
