@@ -141,22 +141,15 @@ pub fn tell(status: &mut PodDisruptionBudgetStatus, now: Timestamp) {
 
 /// Sets the condition. It keeps the time since when it has its status.
 pub fn set(status: &mut PodDisruptionBudgetStatus, value: &str, reason: &str, message: String, now: Timestamp) {
-    let observed_generation = status.observed_generation;
-    let conditions = status.conditions.get_or_insert_default();
-    let held = conditions.iter().position(|condition| condition.type_ == ALLOWED);
-    let since = held.and_then(|at| conditions.get(at)).filter(|condition| condition.status == value);
     let condition = Condition {
         type_: ALLOWED.to_owned(),
         status: value.to_owned(),
         reason: reason.to_owned(),
         message,
-        observed_generation,
-        last_transition_time: since.map_or(Time(now), |condition| condition.last_transition_time.clone()),
+        observed_generation: status.observed_generation,
+        last_transition_time: Time(now),
     };
-    match held.and_then(|at| conditions.get_mut(at)) {
-        Some(held) => *held = condition,
-        None => conditions.push(condition),
-    }
+    crate::conditions::set(&mut status.conditions, condition);
 }
 
 #[cfg(test)]

@@ -63,19 +63,12 @@ fn with_status(object: &Object, definition: &Value, changed: Value, conditions: 
     for (field, value) in changed.as_object().into_iter().flatten() {
         status[field] = value.clone();
     }
-    let mut all = definition.list("status.conditions").to_vec();
-    for condition in conditions {
+    let since = |condition: &Value| {
         let mut condition = condition.clone();
-        let old = all.iter_mut().find(|old| old.text("type") == condition.text("type"));
-        let since = old.as_ref().filter(|old| old.text("status") == condition.text("status"));
-        let since = since.map_or_else(|| time::seconds(now.time), |old| old.text("lastTransitionTime").to_owned());
-        set(&mut condition, "lastTransitionTime", since);
-        match old {
-            Some(old) => *old = condition,
-            None => all.push(condition),
-        }
-    }
-    status["conditions"] = all.into();
+        set(&mut condition, "lastTransitionTime", time::seconds(now.time));
+        condition
+    };
+    status["conditions"] = crate::conditions::with(definition, conditions.iter().map(since));
     (status != *definition.at("status")).then(|| Action::patch_status(object, json!({ "status": status })))
 }
 

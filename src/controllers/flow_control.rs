@@ -78,21 +78,11 @@ fn conditions(view: &View, schema: &Value, now: &Now) -> Option<Value> {
     } else {
         ("True", "NotFound", format!("{names} but there is no such object"))
     };
-    let mut all = schema.list("status.conditions").to_vec();
-    let held = all.iter().position(|one| one.text("type") == DANGLING);
-    let said = held.and_then(|at| all.get(at)).map(|one| (one.text("status"), one.text("reason"), one.text("message")));
-    if said == Some((status, reason, &message)) {
-        return None;
-    }
     let condition = json!({
         "type": DANGLING, "status": status, "reason": reason, "message": message,
         "lastTransitionTime": time::seconds(now.time),
     });
-    match held.and_then(|at| all.get_mut(at)) {
-        Some(held) => *held = condition,
-        None => all.push(condition),
-    }
-    Some(all.into())
+    Some(crate::conditions::with(schema, [condition])).filter(|all| all != schema.at("status.conditions"))
 }
 
 impl Controller for FlowControl {

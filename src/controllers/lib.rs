@@ -8,7 +8,6 @@ mod action;
 mod autoscaler;
 mod bootstrap_tokens;
 mod cluster_roles;
-mod conditions;
 mod controller;
 mod cron_job;
 mod daemon_set;
@@ -60,6 +59,8 @@ mod tally;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod volumes;
+
+use raftsman_api::conditions;
 
 pub use action::{Action, EventType, Note, ObjectRef};
 pub use autoscaler::{ContainerUse, PodUse, UsageTable, Usages, autoscaled};

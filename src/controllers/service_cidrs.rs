@@ -4,7 +4,7 @@ use crate::objects::{self, IP_ADDRESSES, SERVICE_CIDRS};
 use crate::{Action, Controller, Now, Plan, WorkKey};
 use ipnet::IpNet;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use raftsman_api::time;
 use raftsman_state::{Change, Object, View};
 use serde_json::json;
@@ -89,16 +89,18 @@ impl Controller for ServiceCidrs {
             );
             ("False", "Terminating", why)
         };
-        let conditions = range.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
-        let known = conditions.iter().find(|condition| condition.type_ == "Ready");
-        let same = |known: &&Condition| (known.status.as_str(), known.reason.as_str()) == (status, reason);
-        if known.filter(same).is_none() {
-            let mut conditions: Vec<_> =
-                conditions.iter().filter(|condition| condition.type_ != "Ready").map(|one| json!(one)).collect();
-            conditions.push(json!({
-                "type": "Ready", "status": status, "reason": reason, "message": message,
-                "lastTransitionTime": time::seconds(now.time),
-            }));
+        let mut conditions = range.status.as_ref().and_then(|status| status.conditions.clone());
+        let same = |known: &Condition| (known.status.as_str(), known.reason.as_str()) == (status, reason);
+        if !crate::conditions::get(&conditions, "Ready").is_some_and(same) {
+            let ready = Condition {
+                type_: "Ready".to_owned(),
+                status: status.to_owned(),
+                reason: reason.to_owned(),
+                message,
+                last_transition_time: Time(now.time),
+                observed_generation: None,
+            };
+            crate::conditions::set(&mut conditions, ready);
             plan.push(Action::patch_status(&object, json!({ "status": { "conditions": conditions } })));
         }
         plan

@@ -50,10 +50,9 @@ fn status(object: &Object, status: Value) -> Action {
 
 /// All conditions of a pod with this one in place of the one of its type.
 fn with(pod: &Pod, condition: PodCondition) -> Vec<PodCondition> {
-    let mut conditions = pod.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
-    conditions.retain(|old| old.type_ != condition.type_);
-    conditions.push(condition);
-    conditions
+    let mut conditions = pod.status.as_ref().and_then(|status| status.conditions.clone());
+    raftsman_api::conditions::set(&mut conditions, condition);
+    conditions.unwrap_or_default()
 }
 
 /// The pod says why it has no node, and for which one it waits, unless it says so already.
@@ -74,7 +73,7 @@ pub fn waits(
         status: "False".to_owned(),
         reason: Some(reason.to_owned()),
         message: Some(message.to_owned()),
-        last_transition_time: old.and_then(|old| old.last_transition_time.clone()).or(Some(Time(now.time))),
+        last_transition_time: Some(Time(now.time)),
         ..PodCondition::default()
     };
     Some(status(object, json!({ "conditions": with(pod, condition), "nominatedNodeName": nominated })))

@@ -81,12 +81,11 @@ fn budget(known: &Known<'_>, pods: &Target, pod: &Value) -> Result<Effects, Stat
 /// The pod with the condition that says why it ends.
 fn disrupted(pod: &Value, now: &str) -> Value {
     let mut pod = pod.clone();
-    let others = pod.list("status.conditions").iter().filter(|condition| condition.text("type") != CONDITION);
-    let mut conditions: Vec<Value> = others.cloned().collect();
-    conditions.push(json!({
+    let condition = json!({
         "type": CONDITION, "status": "True", "lastProbeTime": null, "lastTransitionTime": now,
         "reason": "EvictionByEvictionAPI", "message": "Eviction API: evicting",
-    }));
+    });
+    let conditions = raftsman_api::conditions::with(&pod, [condition]);
     set(&mut pod, "status.conditions", conditions);
     pod
 }

@@ -68,11 +68,8 @@ fn place(pod: &mut Value, binding: &Binding, now: &str) -> Result<(), String> {
             map.extend(added.clone());
         }
     }
-    let mut conditions: Vec<Value> =
-        pod.list("status.conditions").iter().filter(|c| c.text("type") != "PodScheduled").cloned().collect();
-    conditions.push(json!({
-        "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": now,
-    }));
+    let placed = json!({ "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": now });
+    let conditions = raftsman_api::conditions::with(pod, [placed]);
     set(pod, "status.conditions", conditions);
     remove(pod, "status.nominatedNodeName");
     Ok(())

@@ -18,7 +18,7 @@ fn make(kind: &str, value: &str, reason: &str, message: &str, now: &Now) -> JobC
 }
 
 fn held<'a>(status: &'a JobStatus, kind: &str) -> Option<&'a JobCondition> {
-    status.conditions.iter().flatten().find(|condition| condition.type_ == kind)
+    crate::conditions::get(&status.conditions, kind)
 }
 
 fn is_true<'a>(status: &'a JobStatus, kind: &str) -> Option<&'a JobCondition> {
@@ -42,11 +42,7 @@ pub(super) fn target(status: &JobStatus) -> Option<&JobCondition> {
 
 /// Adds a condition or puts it in the place of the one of its type.
 pub(super) fn add(status: &mut JobStatus, condition: JobCondition) {
-    let all = status.conditions.get_or_insert_default();
-    match all.iter_mut().find(|held| held.type_ == condition.type_) {
-        Some(held) => *held = condition,
-        None => all.push(condition),
-    }
+    crate::conditions::set(&mut status.conditions, condition);
 }
 
 /// The last condition, for what was decided.

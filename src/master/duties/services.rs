@@ -66,13 +66,10 @@ fn tell(object: &Object, error: Option<&Status>, now: &str) -> Option<Action> {
     if known == Some((status, &message)) {
         return None;
     }
-    let since = match meta::condition(&json, "Available").filter(|known| known.text("status") == status) {
-        Some(known) => known.text("lastTransitionTime").to_owned(),
-        None => now.to_owned(),
-    };
-    json["status"]["conditions"] = json!([{
-        "type": "Available", "status": status, "reason": reason, "message": message, "lastTransitionTime": since,
-    }]);
+    let available = json!({
+        "type": "Available", "status": status, "reason": reason, "message": message, "lastTransitionTime": now,
+    });
+    json["status"]["conditions"] = raftsman_api::conditions::with(&json, [available]);
     let part = Some(Subresource::Status);
     Some(Action::Update { key: object.key.clone(), revision: object.revision, object: json, part })
 }

@@ -88,12 +88,11 @@ impl Kind for CustomResourceDefinition {
             finalizers.push(CLEANUP.into());
             set(object, "metadata.finalizers", finalizers);
         }
-        let others = object.list("status.conditions").iter().filter(|one| one.text("type") != "Terminating");
-        let mut conditions: Vec<Value> = others.cloned().collect();
-        conditions.push(json!({
+        let going = json!({
             "type": "Terminating", "status": "True", "lastTransitionTime": moment.now, "reason": "InstanceDeletionPending",
             "message": "CustomResourceDefinition marked for deletion; CustomResource deletion will be initiated soon",
-        }));
+        });
+        let conditions = crate::conditions::with(object, [going]);
         set(object, "status.conditions", conditions);
     }
 
