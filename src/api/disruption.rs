@@ -34,9 +34,12 @@ pub enum Verdict {
 
 /// The budget selects the pod. One without a selector selects none, one with an empty selector all.
 pub fn covers<'a>(budget: &PodDisruptionBudget, label: impl Fn(&str) -> Option<&'a str>) -> bool {
-    let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
-    let selector = selector.and_then(|selector| Selector::from_label_selector(selector).ok());
-    selector.is_some_and(|selector| selector.matches(label))
+    selector(budget).is_some_and(|selector| selector.matches(label))
+}
+
+/// What a budget selects pods by; `None`: it covers none.
+pub fn selector(budget: &PodDisruptionBudget) -> Option<Selector> {
+    Selector::from_label_selector(budget.spec.as_ref()?.selector.as_ref()?).ok()
 }
 
 /// Judges the eviction of a pod, given the budgets of its namespace.

@@ -46,6 +46,7 @@ mod resource_quota;
 mod root_ca;
 mod runner;
 mod scale;
+mod selected;
 mod selector;
 mod service_accounts;
 mod service_cidrs;

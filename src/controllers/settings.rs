@@ -85,7 +85,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(Jobs),
         Arc::new(JobTtl),
         Arc::new(CronJobs),
-        Arc::new(Disruptions),
+        Arc::new(Disruptions::default()),
         Arc::new(ResourceQuotas::default()),
         Arc::new(Autoscalers::new(settings.usages)),
         Arc::new(Volumes),

@@ -7,6 +7,7 @@ mod stale;
 mod tests;
 
 use crate::objects::{self, BUDGETS, DEPLOYMENTS, PODS};
+use crate::selected::Selected;
 use crate::share::share;
 use crate::subject::Subject;
 use crate::tally::number;
@@ -23,24 +24,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The controller of PodDisruptionBudgets.
-pub struct Disruptions;
+pub struct Disruptions(Selected);
 
-fn covers(budget: &Object, pod: &Object) -> bool {
-    let typed = objects::decode::<PodDisruptionBudget>(budget);
-    typed.is_some_and(|typed| disruption::covers(&typed, |key| pod.meta.label(key)))
+impl Default for Disruptions {
+    fn default() -> Self {
+        Self(Selected::new(&BUDGETS, |budget| disruption::selector(&*objects::decode::<PodDisruptionBudget>(budget)?)))
+    }
 }
 
 /// Budgets whose pods a change concerns.
-fn concerned(change: &Change, view: &View) -> Vec<WorkKey> {
+fn concerned(change: &Change, view: &View, selected: &Selected) -> Vec<WorkKey> {
     let resource = &change.key().resource;
     let mut budgets = view.list(&BUDGETS, Some(change.key().namespace())).peekable();
     if budgets.peek().is_none() {
         return Vec::new();
     }
     if *resource == *PODS {
-        let covered =
-            |budget: &&Arc<Object>| change.previous.iter().chain([&change.object]).any(|pod| covers(budget, pod));
-        return budgets.filter(covered).map(|budget| budget.key.clone()).collect();
+        return selected.by(view, change.previous.iter().chain([&change.object]));
     }
     // Of whatever kind it is, it controls pods, or ReplicaSets that do.
     let controls =
@@ -59,7 +59,7 @@ impl Controller for Disruptions {
         if change.key().resource == *BUDGETS {
             return if change.deleted { Vec::new() } else { vec![change.key().clone()] };
         }
-        let mut keys = concerned(change, view);
+        let mut keys = concerned(change, view, &self.0);
         if change.key().resource == *PODS && !change.deleted && stale::since(&change.object).is_some() {
             keys.push(change.key().clone());
         }
@@ -81,9 +81,8 @@ impl Controller for Disruptions {
         let Some(spec) = &budget.spec else {
             return Plan::none();
         };
-        let all = view.list(&PODS, Some(key.namespace()));
-        let covered = all.filter(|pod| disruption::covers(&budget, |key| pod.meta.label(key)));
-        let covered = covered.filter_map(|object| Some((object.clone(), objects::decode::<Pod>(object)?)));
+        let covered = self.0.pods(view, key).into_iter();
+        let covered = covered.filter_map(|object| objects::decode::<Pod>(&object).map(|pod| (object, pod)));
         let covered: Vec<(Arc<Object>, Arc<Pod>)> = covered.collect();
         let subject = Subject { object, names: ("policy/v1", "PodDisruptionBudget") };
         let old = budget.status.clone().unwrap_or_default();

@@ -46,7 +46,7 @@ impl World {
         let key = cluster.put(budget).key.clone();
         let mut world = Self { cluster, key };
         world.pods().iter().for_each(|pod| world.cluster.run_pod(pod, true));
-        world.cluster.settle(&[&Disruptions]);
+        world.cluster.settle(&[&Disruptions::default()]);
         world
     }
 
@@ -93,19 +93,19 @@ fn pods_that_serve_nobody_and_those_about_to_go_are_not_counted() {
     world.cluster.run_pod(&pods[0], false);
     let view = world.cluster.view();
     let change = view.changes_after(&PODS, before).unwrap().next().unwrap();
-    assert_eq!(Disruptions.wants(change, &view), std::slice::from_ref(&world.key));
+    assert_eq!(Disruptions::default().wants(change, &view), std::slice::from_ref(&world.key));
     // As the eviction subresource leaves it.
     let time = raftsman_api::time::seconds(world.cluster.time);
     let name = pods[1].name().to_owned();
     world.cluster.edit(&world.key.clone(), |budget| {
         set(budget, "status.disruptedPods", json!({name: time, "gone": time}));
     });
-    let plan = world.cluster.step(&Disruptions, &world.key.clone());
+    let plan = world.cluster.step(&Disruptions::default(), &world.key.clone());
     assert_eq!((world.counts(), plan.requeue_after.unwrap().as_secs()), ([4, 2, 2, 0], 120));
     assert_eq!(world.cluster.json(&world.key).map("status.disruptedPods").unwrap().len(), 1);
     // It was not evicted after all.
     world.cluster.pass(120);
-    world.cluster.settle(&[&Disruptions]);
+    world.cluster.settle(&[&Disruptions::default()]);
     assert_eq!((world.counts(), world.cluster.json(&world.key).has("status.disruptedPods")), ([4, 2, 3, 1], false));
 }
 
@@ -124,7 +124,7 @@ fn what_has_no_scale_allows_nothing_but_by_a_number() {
             },
             "spec": {"containers": []}, "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
         }));
-        world.cluster.settle(&[&Disruptions]);
+        world.cluster.settle(&[&Disruptions::default()]);
         assert_eq!(world.counts()[3], allowed);
         let message = "daemonsets.apps does not implement the scale subresource";
         assert_eq!(world.condition().text("message") == message, allowed == 0);
@@ -141,9 +141,9 @@ fn a_disruption_that_did_not_happen_is_taken_back() {
         let target = json!({"type": "DisruptionTarget", "status": "True", "reason": "x", "lastTransitionTime": time});
         set(pod, "status.conditions", json!([ready, target]));
     });
-    assert!(Disruptions.all(&world.cluster.view()).contains(&pod));
-    assert_eq!(world.cluster.step(&Disruptions, &pod).requeue_after.unwrap().as_secs(), 120);
+    assert!(Disruptions::default().all(&world.cluster.view()).contains(&pod));
+    assert_eq!(world.cluster.step(&Disruptions::default(), &pod).requeue_after.unwrap().as_secs(), 120);
     world.cluster.pass(120);
-    world.cluster.settle(&[&Disruptions]);
+    world.cluster.settle(&[&Disruptions::default()]);
     assert_eq!(world.cluster.json(&pod).list("status.conditions")[1].text("status"), "False");
 }

@@ -2,9 +2,9 @@
 
 use super::capacity::{OVER_CAPACITY, truncate};
 use super::member::{Member, family};
-use super::members::Members;
 use super::{is_headless, publishes_not_ready, selected_labels, services_of, serving};
 use crate::objects::{self, ENDPOINTS, SERVICES};
+use crate::selected::Selected;
 use crate::{Action, Controller, Key, Now, Plan, WorkKey, patch};
 use k8s_openapi::api::core::v1::{self, EndpointAddress, EndpointPort, EndpointSubset, Service};
 use raftsman_state::{Change, View};
@@ -20,7 +20,7 @@ const HEADLESS: &str = "service.kubernetes.io/headless";
 /// The controller of Endpoints.
 #[derive(Default)]
 pub struct Endpoints {
-    pub(super) members: Arc<Members>,
+    pub(super) members: Arc<Selected>,
 }
 
 impl Controller for Endpoints {
@@ -62,11 +62,10 @@ impl Controller for Endpoints {
             }
             return plan;
         };
-        let selected = selected_labels(&service).filter(|_| service.metadata.deletion_timestamp.is_none());
-        let Some(selected) = selected else {
+        if selected_labels(&service).is_none() || service.metadata.deletion_timestamp.is_some() {
             return plan;
-        };
-        let pods = self.members.pods(view, key, selected);
+        }
+        let pods = self.members.pods(view, key);
         let mut labels = service.metadata.labels.clone().unwrap_or_default();
         labels.remove(HEADLESS);
         if is_headless(&service) {

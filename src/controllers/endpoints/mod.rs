@@ -5,7 +5,6 @@ mod capacity;
 mod core;
 mod kept;
 mod member;
-mod members;
 mod mirror;
 mod slices;
 #[cfg(test)]
@@ -16,26 +15,28 @@ pub use core::Endpoints;
 pub use mirror::EndpointSliceMirroring;
 pub use slices::EndpointSlices;
 
-use crate::objects::{self, NODES, PODS};
+use crate::objects::{self, NODES, PODS, SERVICES};
+use crate::selected::Selected;
 use crate::{Key, WorkKey};
 use k8s_openapi::api::core::v1::{Pod, Service};
-use members::Members;
+use raftsman_api::selector::Selector;
 use raftsman_state::{Change, Object, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The controllers of both kinds. What is known of Services' pods is kept once for both.
 pub fn of_services() -> (Endpoints, EndpointSlices) {
-    let members = Arc::new(Members::default());
+    let selects = |service: &Object| selected_labels(&*objects::decode::<Service>(service)?).map(Selector::from_map);
+    let members = Arc::new(Selected::new(&SERVICES, selects));
     (Endpoints { members: members.clone() }, EndpointSlices { members })
 }
 
 /// Services whose endpoints a change of a pod concerns.
-fn services_of(change: &Change, view: &View, members: &Members) -> Vec<WorkKey> {
+fn services_of(change: &Change, view: &View, members: &Selected) -> Vec<WorkKey> {
     if change.key().resource != *PODS || !matters(change) {
         return Vec::new();
     }
-    members.services(view, change.previous.iter().chain([&change.object]))
+    members.by(view, change.previous.iter().chain([&change.object]))
 }
 
 /// Whether a change of a pod can change endpoints: most writes of status do not.

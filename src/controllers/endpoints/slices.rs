@@ -2,9 +2,9 @@
 
 use super::kept::{self, Group, MANAGED_BY, Port, SERVICE_NAME, Slice};
 use super::member::{Member, family};
-use super::members::Members;
 use super::{is_headless, publishes_not_ready, selected_labels, services_of, serving, topology, zone};
 use crate::objects::{self, ENDPOINT_SLICES, NODES, SERVICES};
+use crate::selected::Selected;
 use crate::{Action, Controller, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{
@@ -22,7 +22,7 @@ const MOST: usize = 100;
 /// The controller of EndpointSlices.
 #[derive(Default)]
 pub struct EndpointSlices {
-    pub(super) members: Arc<Members>,
+    pub(super) members: Arc<Selected>,
 }
 
 impl Controller for EndpointSlices {
@@ -69,10 +69,10 @@ impl Controller for EndpointSlices {
             }
             return plan;
         };
-        let Some(selected) = selected_labels(&service) else {
+        if selected_labels(&service).is_none() {
             return plan;
-        };
-        let pods = self.members.pods(view, key, selected);
+        }
+        let pods = self.members.pods(view, key);
         let labels = labels(&service);
         let mut groups = groups(view, &service, serving(&pods));
         let news = match topology::is_auto(&service) {
