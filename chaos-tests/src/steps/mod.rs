@@ -47,6 +47,7 @@ mod sample;
 mod scheduled;
 mod scheduling;
 mod stateful_set;
+mod static_pod;
 mod storage;
 mod trial;
 mod upgrade;
@@ -118,6 +119,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("node: an image that is not there", bad_input::images),
         ("node: an image that is private", bad_input::private_images),
         ("node: the agent is killed and no container notices", node::agent_killed),
+        ("node: a static pod follows its file, and its mirror follows it", static_pod::follows_its_file),
         ("control: deployments roll out and back", control::deployment),
         ("control: replicas, adoption, collection of garbage", control::replicas),
         ("control: a pod that fits nowhere says why", scheduling::unschedulable),
