@@ -118,6 +118,7 @@ mod tests {
     /// Finished in seconds, or not at all: who goes through all numbers up to a user's takes hours.
     #[test]
     fn no_planner_overflows_or_plans_more_for_a_number_than_for_what_exists() {
+        let mut asked = std::collections::BTreeMap::new();
         for seed in 0..16 {
             let mut cluster = extremes::cluster(seed);
             let mut dice = extremes::Dice(seed);
@@ -137,7 +138,9 @@ mod tests {
             });
             for _ in 0..4 {
                 for controller in &controllers {
-                    for key in controller.all(&cluster.view()) {
+                    let keys = controller.all(&cluster.view());
+                    *asked.entry(controller.name()).or_insert(0) += keys.len();
+                    for key in keys {
                         let now = Now { seed: dice.roll(), ..cluster.now() };
                         let plan = controller.plan(&cluster.view(), &key, &now);
                         extremes::check_size(&cluster, &plan, &format!("seed {seed}, {}, {key}", controller.name()));
@@ -149,5 +152,8 @@ mod tests {
                 heartbeats.beat("n0", cluster.mono);
             }
         }
+        let without_numbers = ["customresourcedefinition-controller", "first-objects-controller"];
+        asked.retain(|name, keys| *keys == 0 && !without_numbers.contains(name));
+        assert!(asked.is_empty(), "give `extremes::cluster` something to plan for {:?}", asked.keys());
     }
 }

@@ -12,6 +12,8 @@ use raftsman_controllers::{Controller, objects, pods};
 
 #[test]
 fn no_rule_overflows_and_no_plan_is_larger_than_what_exists() {
+    let all = rules::all(&crate::config::Arguments::default());
+    let mut silent: Vec<&dyn rules::Rule> = all.iter().map(|rule| &**rule).collect();
     for seed in 0..20 {
         let mut cluster = extremes::cluster(seed);
         let driver = SchedulerDriver::default();
@@ -32,6 +34,7 @@ fn no_rule_overflows_and_no_plan_is_larger_than_what_exists() {
         for object in view.list(&objects::PODS, None) {
             let pod = object.typed(read::<Pod>).unwrap();
             let demand = testing::demand(&cluster, object.key.name());
+            silent.retain(|rule| !matches!(rule.prepare(&demand, &index), rules::Prepared::Judge(_)));
             if let Ok(mut panel) = Panel::new(scheduler.seats(), &demand, &index) {
                 nodes.iter().for_each(|node| drop(panel.refuse(node, node)));
                 for points in panel.scores(&nodes) {
@@ -47,6 +50,8 @@ fn no_rule_overflows_and_no_plan_is_larger_than_what_exists() {
             assert_eq!(index.nodes.find("n0").unwrap().used.get(resource), used.get(resource), "seed {seed}");
         }
     }
+    let silent: Vec<&str> = silent.iter().map(|rule| rule.name()).collect();
+    assert!(silent.is_empty(), "give `extremes::cluster` a pod that these rules judge: {silent:?}");
 }
 
 #[test]

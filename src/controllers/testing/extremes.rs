@@ -1,6 +1,9 @@
 //! Clusters whose numbers are as large and as small as the API lets them be: whoever plans must neither overflow nor take time
 //! or memory for a number.
 
+mod placement;
+mod upkeep;
+
 use super::Cluster;
 use crate::objects::PODS;
 use crate::{Action, ContainerUse, Plan, PodUse};
@@ -151,17 +154,27 @@ pub fn cluster(seed: u64) -> Cluster {
     autoscaler(dice, &mut cluster);
     service(dice, &mut cluster);
     volumes(dice, &mut cluster);
+    placement::choosy_pods(dice, &mut cluster);
+    placement::driven_volumes(dice, &mut cluster);
+    upkeep::addresses(dice, &mut cluster);
+    upkeep::passing(dice, &mut cluster);
     cluster
 }
 
 fn nodes(dice: &mut Dice, cluster: &mut Cluster) {
     for name in ["n0", "n1", "n2"] {
+        let taint = json!({"key": "k", "effect": dice.any(&["NoExecute", "PreferNoSchedule"]), "timeAdded": "0001-01-01T00:00:00Z"});
+        let taints = if dice.roll().is_multiple_of(4) { vec![taint] } else { Vec::new() };
+        let mut labels = json!({placement::ZONE: dice.any(&["a", "b"]), placement::SIZE: dice.any(&placement::SIZES)});
+        if name == "n1" && dice.roll().is_multiple_of(3) {
+            labels[raftsman_api::simulation::LABEL] = "true".into();
+        }
         let node = json!({
             "apiVersion": "v1", "kind": "Node",
-            "metadata": {"name": name, "annotations": {
+            "metadata": {"name": name, "labels": labels, "annotations": {
                 "raftsman.io/fencing": "freeze", "raftsman.io/fencing-deadline-seconds": dice.any(&["0", "4294967295", "x"]),
             }},
-            "spec": {"podCIDR": "", "taints": []},
+            "spec": {"podCIDR": "", "taints": taints, "unschedulable": name == "n2" && dice.roll().is_multiple_of(4)},
             "status": {
                 "allocatable": {"cpu": "4", "memory": "8Gi", "pods": "110"},
                 "conditions": [{"type": "Ready", "status": dice.any(&["True", "True", "False", "Unknown"])}],

@@ -200,6 +200,59 @@ fn no_rule_fails_on_extreme_values() {
 }
 
 #[test]
+fn no_admission_fails_on_extreme_values() {
+    use crate::pod_security::{Level, Standard, violations};
+    use crate::{limits, quota};
+    let now = NOW.parse().unwrap();
+    for seed in 1..200_u64 {
+        let mut draw = Draw(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+        let mut pod = draw.value(registry::shape(registry::by_kind("", "v1", "Pod").unwrap().info()), 0);
+        let mut amounts =
+            || json!({"cpu": draw.of(QUANTITIES), "memory": draw.of(QUANTITIES), "storage": draw.of(QUANTITIES)});
+        let mut container = || json!({"name": "c", "resources": {"requests": amounts(), "limits": amounts()}});
+        pod["spec"]["containers"] = json!([container(), container(), {"name": "plain"}]);
+        let claim = json!({"spec": {"resources": {"requests": amounts()}}});
+        let items = ["Pod", "Container", "PersistentVolumeClaim"].map(|kind| {
+            json!({
+                "type": kind, "min": amounts(), "max": amounts(), "maxLimitRequestRatio": amounts(), "default": amounts(),
+                "defaultRequest": amounts(),
+            })
+        });
+        let range = serde_json::from_value(json!({ "limits": items })).unwrap();
+        let old = pod.clone();
+        limits::fill(&range, &mut pod);
+        let _ = (limits::judge_pod(&range, &pod), limits::judge_claim(&range, &claim));
+        let _ = violations(Standard { level: Level::Restricted, minor: None }, &pod);
+        let names = ["pods", "requests.cpu", "limits.memory", "requests.storage"];
+        let mut counts = || names.iter().map(|name| (*name, draw.of(QUANTITIES))).collect::<Value>();
+        let read = |counts: Value| quota::read(&serde_json::from_value(counts).unwrap());
+        let hard = counts();
+        let rules = quota::Rules::of(&serde_json::from_value(json!({ "hard": hard })).unwrap());
+        let quotas = [quota::Quota { name: "q".to_owned(), rules, hard: read(hard), used: read(counts()) }];
+        for (plural, new, old) in
+            [("pods", &pod, None), ("pods", &pod, Some(&old)), ("persistentvolumeclaims", &claim, None)]
+        {
+            let measure = quota::Measure::of("", plural).unwrap();
+            let _ = quota::charge(&quota::Write { measure: &measure, new, old, now, reports: false }, &quotas);
+        }
+    }
+}
+
+#[test]
+fn no_schema_of_a_custom_kind_fails_on_extreme_values() {
+    let more = [json!(u64::MAX), json!(1e308), json!(-1e308), json!(5e-324)];
+    let numbers: Vec<Value> = INTEGERS.iter().map(|number| json!(number)).chain(more).collect();
+    for bound in &numbers {
+        let schema = crate::custom::Structural::read(&json!({
+            "type": "array", "minItems": bound, "maxItems": bound,
+            "items": {"type": "number", "minimum": bound, "maximum": bound, "multipleOf": bound, "exclusiveMaximum": true},
+        }));
+        // No number is below itself.
+        assert!(crate::custom::faults(&schema, &json!(numbers), "spec").len() >= numbers.len(), "{bound}");
+    }
+}
+
+#[test]
 fn quantities_stay_within_their_bounds() {
     let all: Vec<Quantity> = QUANTITIES.iter().map(|text| text.parse().unwrap()).collect();
     for left in &all {

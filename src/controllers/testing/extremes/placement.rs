@@ -1,0 +1,120 @@
+//! Pods that ask for much of where they run, and the volumes that they take with them.
+
+use super::{Dice, template};
+use crate::testing::Cluster;
+use serde_json::{Value, json};
+
+pub const ZONE: &str = "topology.kubernetes.io/zone";
+/// A label of nodes that is compared as a number.
+pub const SIZE: &str = "size";
+pub const SIZES: [&str; 3] = ["0", "9223372036854775807", "99999999999999999999"];
+
+const DRIVER: &str = "disks.example.com";
+
+/// Pods that spread, keep together and keep apart: two that have their nodes, and two that wait.
+pub fn choosy_pods(dice: &mut Dice, cluster: &mut Cluster) {
+    let selector = json!({"matchLabels": {"app": "choosy"}});
+    let term = json!({"weight": 1, "podAffinityTerm": {"topologyKey": ZONE, "labelSelector": selector}});
+    let spread =
+        |when: &str| json!({"maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": when, "labelSelector": selector});
+    let weight: fn(&mut Dice) -> Value = |dice| dice.any(&[1, 100]).into();
+    for (name, node) in [("a", Some("n0")), ("b", Some("n1")), ("c", None), ("d", None)] {
+        let mut pod = template("choosy", "i");
+        (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into());
+        (pod["metadata"]["name"], pod["metadata"]["namespace"]) = (format!("choosy-{name}").into(), "x".into());
+        pod["metadata"]["annotations"] =
+            json!({raftsman_api::simulation::RUNS_FOR: dice.any(&["0s", "2562047h", "9000000000h"])});
+        let larger = json!({"key": SIZE, "operator": dice.any(&["Gt", "Lt"]), "values": [dice.any(&SIZES[..2])]});
+        let spec = &mut pod["spec"];
+        spec["priority"] = 0.into();
+        spec["overhead"] = json!({"cpu": "1", "memory": "1"});
+        spec["initContainers"] =
+            json!([{"name": "s", "image": "i", "restartPolicy": "Always", "resources": {"requests": {"cpu": "1"}}}]);
+        spec["topologySpreadConstraints"] = json!([spread("DoNotSchedule"), spread("ScheduleAnyway")]);
+        spec["topologySpreadConstraints"][0]["minDomains"] = 1.into();
+        spec["affinity"] = json!({
+            "nodeAffinity": {PREFERRED: [{"weight": 1, "preference": {"matchExpressions": [larger]}}]},
+            "podAffinity": {PREFERRED: [term]}, "podAntiAffinity": {PREFERRED: [term]},
+        });
+        let mut pod = dice.vary(
+            pod,
+            &[
+                ("/spec/priority", Dice::count),
+                ("/spec/overhead/cpu", Dice::quantity),
+                ("/spec/overhead/memory", Dice::quantity),
+                ("/spec/initContainers/0/resources/requests/cpu", Dice::quantity),
+                ("/spec/topologySpreadConstraints/0/maxSkew", Dice::count),
+                ("/spec/topologySpreadConstraints/0/minDomains", Dice::count),
+                ("/spec/topologySpreadConstraints/1/maxSkew", Dice::count),
+                (&format!("/spec/affinity/nodeAffinity/{PREFERRED}/0/weight"), weight),
+                (&format!("/spec/affinity/podAffinity/{PREFERRED}/0/weight"), weight),
+                (&format!("/spec/affinity/podAntiAffinity/{PREFERRED}/0/weight"), weight),
+            ],
+        );
+        if let Some(node) = node {
+            pod["spec"]["nodeName"] = node.into();
+        }
+        cluster.put(pod);
+    }
+}
+
+const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+
+/// A driver with limits and capacities; a pod with a volume of it, one that waits for a volume, and one with a claim of its own.
+pub fn driven_volumes(dice: &mut Dice, cluster: &mut Cluster) {
+    let storage = "storage.k8s.io/v1";
+    cluster.put(json!({
+        "apiVersion": storage, "kind": "CSIDriver", "metadata": {"name": DRIVER},
+        "spec": {"storageCapacity": true, "attachRequired": true},
+    }));
+    cluster.put(json!({
+        "apiVersion": storage, "kind": "StorageClass", "metadata": {"name": "driven"}, "provisioner": DRIVER,
+        "volumeBindingMode": "WaitForFirstConsumer",
+    }));
+    for node in ["n0", "n1"] {
+        let driver = json!({"name": DRIVER, "nodeID": node, "allocatable": {"count": 1}});
+        let node = json!({"apiVersion": storage, "kind": "CSINode", "metadata": {"name": node}, "spec": {"drivers": [driver]}});
+        cluster.put(dice.vary(node, &[("/spec/drivers/0/allocatable/count", Dice::count)]));
+    }
+    let capacity = json!({
+        "apiVersion": storage, "kind": "CSIStorageCapacity", "metadata": {"name": "room", "namespace": "x"},
+        "storageClassName": "driven", "nodeTopology": {}, "capacity": "1Gi", "maximumVolumeSize": "1Gi",
+    });
+    cluster.put(dice.vary(capacity, &[("/capacity", Dice::quantity), ("/maximumVolumeSize", Dice::quantity)]));
+    let asks = json!({
+        "storageClassName": "driven", "accessModes": ["ReadWriteOncePod"], "resources": {"requests": {"storage": "1Gi"}},
+    });
+    let mut claim = |name: &str| {
+        let metadata = json!({"name": name, "namespace": "x"});
+        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": asks});
+        dice.vary(claim, &[("/spec/resources/requests/storage", Dice::quantity)])
+    };
+    let (mut bound, waiting) = (claim("bound"), claim("waiting"));
+    bound["metadata"]["annotations"] = json!({"pv.kubernetes.io/bind-completed": "yes"});
+    bound["spec"]["volumeName"] = "driven".into();
+    bound["status"] = json!({"phase": "Bound"});
+    let bound = cluster.put(bound);
+    cluster.put(waiting);
+    let volume = json!({
+        "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "driven", "labels": {ZONE: "a"}},
+        "spec": {
+            "storageClassName": "driven", "accessModes": ["ReadWriteOncePod"], "capacity": {"storage": "1Gi"},
+            "csi": {"driver": DRIVER, "volumeHandle": "h"},
+            "claimRef": {"namespace": "x", "name": "bound", "uid": &*bound.meta.uid},
+        },
+        "status": {"phase": "Bound"},
+    });
+    cluster.put(dice.vary(volume, &[("/spec/capacity/storage", Dice::quantity)]));
+    let volumes = [
+        ("bound", json!({"name": "v", "persistentVolumeClaim": {"claimName": "bound"}})),
+        ("waiting", json!({"name": "v", "persistentVolumeClaim": {"claimName": "waiting"}})),
+        ("own", json!({"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": asks}}})),
+    ];
+    for (name, volume) in volumes {
+        let mut spec = template("stores", "i")["spec"].take();
+        spec["volumes"] = json!([volume]);
+        cluster.put(
+            json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "x"}, "spec": spec}),
+        );
+    }
+}
