@@ -29,8 +29,20 @@ pub fn verbs(c: &Cluster, _: &mut Figures) -> Result<()> {
     logs(c)?;
     described(c)?;
     table(c)?;
+    images(c)?;
     said("delete pod mine --grace-period=1")?;
     c.raftsman("get pod mine")?.refused("not found").map(drop)
+}
+
+/// An image gets another name, and loses it again.
+fn images(c: &Cluster) -> Result<()> {
+    let listed = || c.raftsman("image ls")?.ok();
+    c.raftsman(&format!("image tag {BUSYBOX} raftsman.local/named:1"))?.ok()?;
+    ensure!(listed()?.contains("raftsman.local/named"), "image tag");
+    c.raftsman("image rm raftsman.local/named:1")?.ok()?;
+    let left = listed()?;
+    ensure!(!left.contains("raftsman.local/named") && left.contains("raftsman.local/busybox"), "image rm: {left}");
+    Ok(())
 }
 
 /// exec -it has a terminal of our own terminal's size.

@@ -25,6 +25,9 @@ async fn what_is_created_is_defaulted_admitted_stamped_and_stored() {
     assert_eq!(read["metadata"]["managedFields"][0]["manager"], "test");
     assert_eq!(**f.store.view().get(&target("pods", "p").key()).unwrap(), *made);
     assert_eq!(f.create("pods", pod("p")).await.unwrap_err().reason, "AlreadyExists");
+    let mut wrong = pod("p");
+    wrong["spec"]["restartPolicy"] = "Sometimes".into();
+    assert_eq!(f.create("pods", wrong).await.unwrap_err().reason, "Invalid", "what is wrong is said first");
 }
 
 #[tokio::test]

@@ -154,6 +154,35 @@ async fn a_new_pod_wakes_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_network_hears_of_the_service_that_changed_and_of_no_other() {
+    let mut bench = Bench::new();
+    let master = bench.master().await;
+    node(&master);
+    let service = |number: usize| {
+        let (name, spec) =
+            (format!("s{number}"), json!({"clusterIP": format!("10.96.1.{number}"), "ports": [{"port": 80}]}));
+        master.put(
+            "services",
+            "default",
+            &name,
+            json!({"metadata": {"name": name, "namespace": "default"}, "spec": spec}),
+        );
+    };
+    (1..=20).for_each(service);
+    let agent = bench.agent(&[&master]);
+    let known = async |count: usize| {
+        while bench.network.services.lock().len() != count {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        std::mem::take(&mut *bench.network.services_told.lock())
+    };
+    tokio::time::timeout(LIMIT, known(20)).await.expect("all of them");
+    service(21);
+    assert_eq!(tokio::time::timeout(LIMIT, known(21)).await.expect("one more"), [1]);
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_image_is_a_volume() {
     let mut bench = Bench::new();
     let master = bench.master().await;

@@ -19,6 +19,8 @@ pub struct FakeNetwork {
     pub peers: Mutex<Vec<PeerNode>>,
     pub attached: Mutex<BTreeMap<String, IpAddr>>,
     pub services: Mutex<Vec<Arc<ServiceEntry>>>,
+    /// How many Services each word of them named.
+    pub services_told: Mutex<Vec<usize>>,
     pub host_ports: Mutex<Vec<HostPort>>,
     /// What was told about network policies, and who was attached by then.
     pub policies: Mutex<Vec<(Policies, Vec<String>)>>,
@@ -75,6 +77,10 @@ impl Network for FakeNetwork {
 
     async fn set_services(&self, services: Services) -> Result<(), NetworkError> {
         let mut known = self.services.lock();
+        self.services_told.lock().push(match &services {
+            Services::All(all) => all.len(),
+            Services::Changed(changed) => changed.len(),
+        });
         match services {
             Services::All(all) => *known = all,
             Services::Changed(changed) => {
