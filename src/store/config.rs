@@ -171,10 +171,12 @@ pub struct HistoryLimits {
     pub events: usize,
     /// Bytes of Events.
     pub event_bytes: u64,
+    /// Bytes of all resources together, however many kinds people add. The longest histories give way.
+    pub all_bytes: u64,
 }
 
 impl Default for HistoryLimits {
     fn default() -> Self {
-        Self { changes: 20_000, bytes: 64 << 20, events: 5_000, event_bytes: 8 << 20 }
+        Self { changes: 20_000, bytes: 64 << 20, events: 5_000, event_bytes: 8 << 20, all_bytes: 256 << 20 }
     }
 }

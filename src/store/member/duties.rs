@@ -124,6 +124,7 @@ pub(crate) async fn compact_history(core: Weak<Core>) {
 /// The floors to move: where a history is a tenth longer than its limit, down to the limit or as far as its share of one step
 /// goes.
 fn plan_compaction(view: &View, limits: HistoryLimits, term: u64) -> Option<Txn> {
+    let share = largest_share(view, limits.all_bytes);
     let due: Vec<(&Resource, &Table, usize, u64)> = view
         .tables()
         .filter_map(|(resource, table)| {
@@ -131,6 +132,7 @@ fn plan_compaction(view: &View, limits: HistoryLimits, term: u64) -> Option<Txn>
                 "events" => (limits.events, limits.event_bytes),
                 _ => (limits.changes, limits.bytes),
             };
+            let bytes = bytes.min(share);
             let due = table.history_len() > changes + changes / 10 || table.history_bytes() > bytes + bytes / 10;
             due.then_some((resource, table, changes, bytes))
         })
@@ -144,6 +146,21 @@ fn plan_compaction(view: &View, limits: HistoryLimits, term: u64) -> Option<Txn>
         })
         .collect();
     (!ops.is_empty()).then(|| Txn { compares: vec![Compare::Term(term)], ops, origin: None })
+}
+
+/// The bytes that no history may exceed if all together are to have no more than `all`: what short ones leave goes to the others.
+fn largest_share(view: &View, all: u64) -> u64 {
+    let mut sizes: Vec<u64> = view.tables().map(|(_, table)| table.history_bytes()).collect();
+    sizes.sort_unstable();
+    let mut left = all;
+    for (at, size) in sizes.iter().enumerate() {
+        let share = left / (sizes.len() - at) as u64;
+        if *size > share {
+            return share;
+        }
+        left -= size;
+    }
+    all
 }
 
 #[cfg(test)]
@@ -220,6 +237,26 @@ mod tests {
             (before, steps) = (after, steps + 1);
         }
         assert_eq!((before, steps), ([20; 4], 4));
+    }
+
+    #[test]
+    fn many_kinds_share_one_bound_and_short_histories_stay() {
+        let mut state = State::default();
+        let mut put = |resource: &str, times: usize| {
+            let (key, body) = (Key::new(&Resource::from(resource), "a", "b"), Body::plain("x".repeat(1000)));
+            let ops = vec![Op::Put { key, meta: Arc::new(Meta::default()), body }; times];
+            state.apply(1, &Txn { ops, ..Txn::default() });
+        };
+        put("pods", 3);
+        (0..10).for_each(|kind| put(&format!("example.com/kind{kind}"), 20));
+        let limits = HistoryLimits { all_bytes: 100_000, ..HistoryLimits::default() };
+        let txn = plan_compaction(&state.view(), limits, 1).unwrap();
+        state.apply(1, &txn);
+        let view = state.view();
+        let held: u64 = view.tables().map(|(_, table)| table.history_bytes()).sum();
+        assert!((80_000..=100_000).contains(&held), "{held}");
+        assert_eq!(view.table(&Resource::from("pods")).unwrap().history_len(), 3);
+        assert_eq!(plan_compaction(&view, limits, 1), None);
     }
 
     #[test]
