@@ -70,6 +70,15 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     }
 }
 
+/// Does work for a pod (empty: for none) to its end. When it panics it begins again, a little later each time.
+pub async fn keep<F: Future<Output = ()>>(pod: String, doing: &'static str, mut begin: impl FnMut() -> F) {
+    let mut again = Again::new();
+    while let Err(panic) = caught(begin()).await {
+        panic.log(&pod, doing);
+        again.pause().await;
+    }
+}
+
 /// How long work that panicked waits before it begins again: half a second first, twice as long each time, 30 s at most.
 pub struct Again {
     failures: u32,
@@ -102,6 +111,18 @@ mod tests {
         assert_eq!(caught_now(|| panic!("plain")), Err::<(), _>(Panicked("plain".to_owned())));
         let told = blocking(|| -> u8 { panic!("on a thread") }).await.map_err(|panic| panic.to_string());
         assert_eq!(told, Err("internal error: on a thread".to_owned()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn work_that_panics_is_done_in_the_end() {
+        let mut times = 0;
+        let work = || {
+            times += 1;
+            let fails = times < 3;
+            async move { assert!(!fails, "as the test wants it") }
+        };
+        keep(String::new(), "a test", work).await;
+        assert_eq!(times, 3);
     }
 
     #[tokio::test(start_paused = true)]

@@ -87,7 +87,9 @@ impl Worker {
         }
         let limited = self.limited(&wanted.pod);
         if !limited.is_empty() {
-            let watch = watch(Arc::clone(&self.shared.pods), self.uid.clone(), limited, self.waker.clone());
+            let (pods, uid, waker) = (Arc::clone(&self.shared.pods), self.uid.clone(), self.waker.clone());
+            let watch = move || watch(Arc::clone(&pods), uid.clone(), limited.clone(), waker.clone());
+            let watch = crate::contain::keep(crate::plan::full_name(&wanted.pod), "measuring what it writes", watch);
             self.limits = Some(AbortOnDropHandle::new(tokio::spawn(watch)));
         }
     }

@@ -24,7 +24,9 @@ impl Worker {
         }
         if self.renewals.is_none() && self.tokens.wait(Timestamp::now()).is_some() {
             let dir = self.shared.pods.pod_dir(&self.uid);
-            let renew = renew(Arc::clone(&self.tokens), Arc::clone(&wanted.pod), dir, self.waker.clone());
+            let (tokens, pod, waker) = (Arc::clone(&self.tokens), Arc::clone(&wanted.pod), self.waker.clone());
+            let renew = move || renew(Arc::clone(&tokens), Arc::clone(&pod), dir.clone(), waker.clone());
+            let renew = crate::contain::keep(crate::plan::full_name(&wanted.pod), "renewing its tokens", renew);
             self.renewals = Some(AbortOnDropHandle::new(tokio::spawn(renew)));
         }
     }
