@@ -58,3 +58,22 @@ fn what_is_wrong_with_a_manifest_is_said() {
     assert!(read(list, &file("/m"), "n1").is_err(), "a file holds one");
     assert_eq!(read(list, &Origin::Url("http://m".to_owned()), "n1"), Ok(Vec::new()));
 }
+
+#[tokio::test]
+async fn pods_come_from_an_address_and_stay_while_it_is_silent() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (url, dir) = (format!("http://{}/pods", server.local_addr().unwrap()), tempfile::tempdir().unwrap());
+    let sources = super::Sources { directory: None, url: Some(url), cache: dir.path().join("kept"), node: "n1".into() };
+    let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
+    let following = tokio::spawn(sources.clone().follow(sources.load(), tell));
+    let (mut asker, _) = server.accept().await.unwrap();
+    assert!(asker.read(&mut [0; 4096]).await.unwrap() > 0);
+    let list = "{kind: PodList, items: [{metadata: {name: web}, spec: {containers: [{name: c, image: i}]}}]}";
+    let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{list}", list.len());
+    asker.write_all(answer.as_bytes()).await.unwrap();
+    let Some(crate::stream::Told::Statics(pods)) = told.recv().await else { unreachable!("it tells of nothing else") };
+    assert_eq!(pods.iter().map(|pod| pod.metadata.name.as_deref()).collect::<Vec<_>>(), [Some("web-n1")]);
+    following.abort();
+    assert_eq!(sources.load().pods(), pods, "an agent that starts has them without asking");
+}
