@@ -12,6 +12,7 @@ pub mod conditions;
 pub mod config;
 pub mod cron;
 pub mod custom;
+pub mod devices;
 pub mod disruption;
 pub mod duration;
 pub mod fencing;

@@ -2,7 +2,8 @@
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let own = ["node", "agent", "images", "leader", "raft", "membership"].map(|name| format!("raftsman/v1/{name}"));
-    let files = own.into_iter().chain(["csi/v1/csi".to_owned(), "pluginregistration/v1/api".to_owned()]);
+    let others = ["csi/v1/csi", "pluginregistration/v1/api", "dra/v1/api", "dra/v1beta1/api"];
+    let files = own.into_iter().chain(others.map(str::to_owned));
     let files: Vec<String> = files.map(|name| format!("../../proto/{name}.proto")).collect();
     println!("cargo:rerun-if-changed=../../proto");
     let set = protox::compile(&files, ["../../proto"])?;

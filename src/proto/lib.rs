@@ -15,7 +15,19 @@ pub mod csi {
     tonic::include_proto!("csi.v1");
 }
 
-/// How such drivers make themselves known to a node.
+/// Drivers of devices, as Dynamic Resource Allocation has them.
+#[allow(missing_docs, clippy::all)]
+pub mod dra {
+    pub mod v1 {
+        tonic::include_proto!("k8s.io.kubelet.pkg.apis.dra.v1");
+    }
+
+    pub mod v1beta1 {
+        tonic::include_proto!("k8s.io.kubelet.pkg.apis.dra.v1beta1");
+    }
+}
+
+/// How drivers of both kinds make themselves known to a node.
 #[allow(missing_docs, clippy::all)]
 pub mod registration {
     tonic::include_proto!("pluginregistration");

@@ -12,6 +12,8 @@ pub struct Environment<'s> {
     pub(super) variables: Vec<(String, Type<'s>)>,
     pub(super) defined: Vec<Arc<Defined>>,
     pub(super) constructs: bool,
+    /// Expressions may use `cel.bind`.
+    pub(super) binds: bool,
 }
 
 impl<'s> Environment<'s> {
@@ -55,6 +57,11 @@ impl<'s> Environment<'s> {
     /// What users are judged by whom such tokens prove: `user`.
     pub fn for_user() -> Self {
         Self::new().with("user", user())
+    }
+
+    /// What selectors of devices see: `device`, and they may name values with `cel.bind`.
+    pub fn for_devices() -> Self {
+        Self { binds: true, ..Self::new().with("device", Type::Dyn) }
     }
 
     /// Expressions can make objects: `Object{…}` and `JSONPatch{…}`, for policies that mutate.

@@ -74,6 +74,7 @@ impl<'w, 'a> Work<'w, 'a> {
             Node::Call(call) => self.call(call),
             Node::Otherwise { optional, other, unwrap } => self.otherwise(optional, other, *unwrap),
             Node::OptionalMap { optional, body, flat } => self.optional_map(optional, body, *flat),
+            Node::Bind(parts) => self.bind(parts),
             Node::Fold(fold) => self.fold(fold),
         }
     }
@@ -243,6 +244,11 @@ impl<'w, 'a> Work<'w, 'a> {
             _ if flat => overload(),
             found => Ok(Value::some(found)),
         }
+    }
+
+    fn bind(&mut self, [value, body]: &[Node; 2]) -> Outcome<'a> {
+        let value = self.evaluate(value)?;
+        self.within(vec![value], |work| work.evaluate(body))
     }
 
     /// Evaluates with variables of a macro.

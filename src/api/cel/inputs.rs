@@ -6,6 +6,7 @@ use super::library::Foreign;
 use super::node::Defined;
 use super::schema::{Known, Schema};
 use super::value::Value;
+use k8s_openapi::api::resource::v1::Device;
 use serde_json::Value as Json;
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -52,6 +53,12 @@ impl<'a> Inputs<'a> {
     pub fn with_optional(self, name: &'a str, value: Option<&'a Json>, schema: Option<&'a dyn Schema>) -> Self {
         let schema: Known<'a> = schema;
         self.put(name, Value::Optional(value.map(|value| Arc::new(Value::read(value, schema)))))
+    }
+
+    /// The variable `device`: one that a driver offers.
+    #[must_use]
+    pub fn with_device(self, driver: &'a str, device: &'a Device) -> Self {
+        self.put("device", super::device::read(driver, device))
     }
 
     /// The variables `authorizer`, and `authorizer.requestResource`, which asks about what the request is about.

@@ -13,6 +13,7 @@ mod authorizer;
 mod budget;
 mod compile;
 mod constructed;
+mod device;
 mod environment;
 mod escape;
 mod evaluate;

@@ -43,6 +43,8 @@ pub(super) enum Node {
         body: Box<Node>,
         flat: bool,
     },
+    /// `cel.bind(x, a, b)`
+    Bind(Box<[Node; 2]>),
     Fold(Box<Fold>),
 }
 
@@ -56,6 +58,7 @@ impl Node {
                 Self::Select(of, _) | Self::SelectOptional(of, _) | Self::Has(of, _) | Self::Not(of) => within(of),
                 Self::And(all) | Self::Or(all) => all.iter().any(within),
                 Self::If(parts) => parts.iter().any(within),
+                Self::Bind(parts) => parts.iter().any(within),
                 Self::List(items) => items.iter().any(|(item, _)| within(item)),
                 Self::Map(entries) => entries.iter().any(|(key, value, _)| within(key) || within(value)),
                 Self::Construct(_, fields) => fields.iter().any(|(_, value, _)| within(value)),

@@ -184,7 +184,7 @@ fn find<'a>(value: &Value<'a>, key: &Value<'a>) -> Result<Option<Value<'a>>, Fau
 pub(super) fn is_in<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outcome<'a> {
     match arguments {
         [item, Value::List(list)] => contains(work.budget, list, item).map(Value::Bool),
-        [key, Value::Map(map)] => Ok(Value::Bool(Key::of(key).is_some_and(|key| map.get(&key).is_some()))),
+        [key, Value::Map(map)] => Ok(Value::Bool(Key::of(key).is_some_and(|key| map.contains(&key)))),
         _ => overload(),
     }
 }

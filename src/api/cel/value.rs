@@ -179,13 +179,15 @@ pub(super) enum Map<'a> {
     /// With the schema of the object.
     Json(&'a serde_json::Map<String, Json>, Known<'a>),
     Built(Arc<BTreeMap<Key<'a>, Value<'a>>>),
+    /// Attributes of a device by their domains: one that it has none of reads as an empty map.
+    Domains(Arc<BTreeMap<Key<'a>, Value<'a>>>),
 }
 
 impl<'a> Map<'a> {
     pub fn len(&self) -> usize {
         match self {
             Self::Json(map, _) => map.len(),
-            Self::Built(map) => map.len(),
+            Self::Built(map) | Self::Domains(map) => map.len(),
         }
     }
 
@@ -201,6 +203,16 @@ impl<'a> Map<'a> {
             }
             (Self::Json(..), _) => None,
             (Self::Built(map), key) => map.get(key).cloned(),
+            (Self::Domains(map), key) => {
+                map.get(key).cloned().or_else(|| Some(Value::Map(Self::Built(Arc::default()))))
+            }
+        }
+    }
+
+    pub fn contains(&self, key: &Key<'a>) -> bool {
+        match self {
+            Self::Domains(map) => map.contains_key(key),
+            _ => self.get(key).is_some(),
         }
     }
 
@@ -218,14 +230,14 @@ impl<'a> Map<'a> {
             Self::Json(map, _) => {
                 map.contains_key(&**name) || unescape(name).is_some_and(|name| map.contains_key(&name))
             }
-            Self::Built(map) => map.contains_key(&Key::Text(name.clone())),
+            Self::Built(map) | Self::Domains(map) => map.contains_key(&Key::Text(name.clone())),
         }
     }
 
     pub fn keys(&self) -> Vec<Key<'a>> {
         match self {
             Self::Json(map, _) => map.keys().map(|name| Key::Text(name.as_str().into())).collect(),
-            Self::Built(map) => map.keys().cloned().collect(),
+            Self::Built(map) | Self::Domains(map) => map.keys().cloned().collect(),
         }
     }
 }

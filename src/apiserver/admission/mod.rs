@@ -4,6 +4,7 @@
 mod asker;
 mod claim_resize;
 mod definition;
+mod device_admin;
 mod escalation;
 mod ingress_class;
 mod lifecycle;
@@ -116,6 +117,7 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn Admission>> {
         Box::new(runtime_class::RuntimeClass),
         Box::new(ingress_class::DefaultIngressClass::default()),
         Box::new(claim_resize::ClaimResize),
+        Box::new(device_admin::DeviceAdminAccess),
         Box::new(escalation::Escalation(access.rbac().clone())),
         Box::new(requestor::Requestor),
         Box::new(policy::Mutating::default()),

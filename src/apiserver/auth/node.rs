@@ -4,7 +4,7 @@ use super::{Attributes, Authorizer, Decision, Rbac, UserInfo};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::rbac::v1::RoleRef;
 use raftsman_api::kind::read;
-use raftsman_api::references;
+use raftsman_api::{devices, references};
 use raftsman_state::{Key, Object, Resource, View};
 use std::sync::Arc;
 
@@ -26,6 +26,7 @@ fn named(view: &View, node: &str, asked: &Attributes) -> bool {
         let Some(spec) = &pod.spec else { return false };
         match asked.resource.as_str() {
             "serviceaccounts" => spec.service_account_name.as_deref().unwrap_or("default") == asked.name,
+            "resourceclaims" => devices::of_pod(pod).any(|(_, source)| source.claim() == Some(&asked.name)),
             resource => references::of_pod(spec).iter().any(|(own, name)| *own == resource && *name == asked.name),
         }
     };
@@ -59,12 +60,14 @@ impl Authorizer for Nodes {
     fn decide(&self, view: &View, user: &UserInfo, asked: &Attributes) -> Decision {
         let Some(node) = user.name.strip_prefix(PREFIX).filter(|_| user.is_in(NODES)) else { return Decision::Unknown };
         let allowed = match (asked.group.as_str(), asked.resource.as_str()) {
-            ("", "secrets" | "configmaps" | "persistentvolumeclaims" | "serviceaccounts") => {
+            ("", "secrets" | "configmaps" | "persistentvolumeclaims" | "serviceaccounts")
+            | ("resource.k8s.io", "resourceclaims") => {
                 reads(asked) && !asked.name.is_empty() && named(view, node, asked)
             }
             // What nodes do beyond reading they do over their stream, which lets them have what is theirs.
             ("", "serviceaccounts/token") => false,
             ("", "pods") if asked.verb == "create" => false,
+            ("resource.k8s.io", "resourceslices") => false,
             ("", "nodes" | "nodes/status") if !reads(asked) && asked.name != node => false,
             ("", "pods" | "pods/status" | "pods/eviction") if !reads(asked) && !runs(view, node, asked) => false,
             ("", "persistentvolumes") => asked.verb == "get" && holds(view, node, &asked.name),

@@ -17,6 +17,9 @@ impl<'s> Compiler<'_, 's> {
         // What comes of it, how many variables it has, and whether a condition stands before the last argument.
         let (gather, variables, filtered) = match (&*call.func_name, call.args.len()) {
             ("optMap" | "optFlatMap", 2) => return Some(self.optional_map(target, call, depth)),
+            ("bind", 3) if self.environment.binds && matches!(&target.expr, Expr::Ident(name) if name == "cel") => {
+                return Some(self.bind(call, depth));
+            }
             ("all", 2) => (Gather::All, 1, false),
             ("all", 3) => (Gather::All, 2, false),
             ("exists", 2) => (Gather::Exists, 1, false),
@@ -97,6 +100,16 @@ impl<'s> Compiler<'_, 's> {
         let (operand, kind) = self.node(&select.operand, depth);
         self.field(id, &kind, &select.field);
         (Node::Has(Box::new(operand), select.field.clone().into()), Type::Bool)
+    }
+
+    fn bind(&mut self, call: &CallExpr, depth: usize) -> Typed<'s> {
+        let [name, value, body] = &*call.args else { return nothing() };
+        let (value, kind) = self.node(value, depth);
+        let name = self.variable(name);
+        self.locals.push((name, kind));
+        let (body, found) = self.node(body, depth);
+        self.locals.pop();
+        (Node::Bind(Box::new([value, body])), found)
     }
 
     fn optional_map(&mut self, target: &IdedExpr, call: &CallExpr, depth: usize) -> Typed<'s> {

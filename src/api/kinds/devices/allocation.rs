@@ -3,6 +3,7 @@
 use super::request::{self, Names};
 use super::{CONFIGS_MOST, REQUESTS_MOST, items, names, set};
 use crate::cause::immutable;
+use crate::devices::USERS_MOST;
 use crate::kinds::check::{conditions, one_of, text};
 use crate::kinds::csi::driver_name;
 use crate::kinds::pod::node_selector;
@@ -11,7 +12,6 @@ use crate::value::{At, remove, set as put};
 use k8s_openapi::api::resource::v1 as resource;
 use serde_json::Value;
 
-const USERS_MOST: usize = 256;
 const CONDITIONS_MOST: usize = 8;
 const DATA_MOST: usize = 10 * 1024;
 const INTERFACE_MOST: usize = 256;

@@ -1,11 +1,10 @@
 //! `ResourceClaim`, and the template that pods get theirs of.
 
-use super::{INSTEAD, allocation, info, request};
+use super::{allocation, info, request};
 use crate::cause::immutable;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::ALL_BUT_STATUS;
 use crate::kinds::columns::{self, AGE, NAME, text};
-use crate::kinds::unserved::unserved;
 use crate::metadata;
 use crate::status::Cause;
 use crate::value::{At, set, set_default};
@@ -65,11 +64,6 @@ impl Kind for ResourceClaim {
             causes.extend(allocation::validate_update(&new.status, &old.status, deleting));
         }
         causes
-    }
-
-    fn warnings(object: &Value) -> Vec<String> {
-        let waits = !object.list("spec.devices.requests").is_empty() && !object.has("status.allocation");
-        waits.then(|| unserved("spec.devices.requests", INSTEAD)).into_iter().collect()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

@@ -1,6 +1,6 @@
 //! `DeviceClass`: devices of a kind, and how they are set up.
 
-use super::{CONFIGS_MOST, SELECTORS_MOST, info, items, request};
+use super::{CONFIGS_MOST, SELECTORS_MOST, info, items, request, warnings};
 use crate::kind::{Column, Kind, KindInfo};
 use crate::kinds::amounts::is_extended;
 use crate::kinds::columns::{self, AGE, NAME};
@@ -30,6 +30,10 @@ impl Kind for DeviceClass {
             causes.push(Cause::invalid("spec.extendedResourceName", name.as_str(), detail));
         }
         causes
+    }
+
+    fn warnings(object: &Value) -> Vec<String> {
+        warnings::class(object)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

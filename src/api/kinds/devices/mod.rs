@@ -10,6 +10,7 @@ mod request;
 mod slice;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 pub use claim::{ResourceClaim, ResourceClaimTemplate};
 pub use class::DeviceClass;
@@ -25,8 +26,6 @@ use std::hash::Hash;
 const REQUESTS_MOST: usize = 32;
 const CONFIGS_MOST: usize = 32;
 const SELECTORS_MOST: usize = 32;
-/// What is said of claims: nothing here hands out devices.
-const INSTEAD: &str = "no devices are allocated";
 
 const fn info(kind: &'static str, plural: &'static str, singular: &'static str) -> KindInfo {
     KindInfo {

@@ -2,7 +2,7 @@
 
 use super::{CONFIGS_MOST, REQUESTS_MOST, SELECTORS_MOST, items, names, set};
 use crate::cause::invalid_each;
-use crate::cel::{Environment, Type};
+use crate::cel::Environment;
 use crate::format;
 use crate::kinds::check::{maybe_one_of, one_of, subdomain, text};
 use crate::kinds::csi::driver_name;
@@ -199,7 +199,7 @@ pub fn selector(found: &resource::DeviceSelector, path: &str) -> Vec<Cause> {
             vec![Cause::too_long(format!("{path}.cel.expression"), EXPRESSION_MOST)]
         }
         Some(cel) => {
-            let environment = Environment::new().with("device", Type::Dyn);
+            let environment = Environment::for_devices();
             // An attribute may be one that says yes or no.
             let results = ["bool", "dyn"];
             let at = format!("{path}.cel.expression");

@@ -1,6 +1,6 @@
 //! `ResourceSlice`: a part of the devices that a driver offers.
 
-use super::{device, info, items, names, set};
+use super::{device, info, items, names, set, warnings};
 use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
@@ -107,6 +107,10 @@ impl Kind for ResourceSlice {
         let told =
             || format!("spec.driver: driver names should be lowercase; \"{driver}\" contains uppercase characters");
         (driver.to_lowercase() != driver).then(told).into_iter().collect()
+    }
+
+    fn warnings(object: &Value) -> Vec<String> {
+        warnings::slice(object)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

@@ -174,6 +174,7 @@ impl Kind for Pod {
             };
             index.push(("pod-claim", format!("{}/{claim}", crate::meta::namespace(object))));
         }
+        index.extend(crate::devices::index(object));
         index
     }
 

@@ -6,7 +6,6 @@ use crate::value::At;
 use serde_json::Value;
 
 const POD: &[Rule] = &[
-    ("resourceClaims", is_given, "no devices are allocated"),
     ("os.name", |value| is_other_than(value, "linux"), "all nodes run Linux"),
     ("schedulingGroup", is_given, "each pod is placed by itself"),
     ("securityContext.seLinuxOptions", is_given, NO_LSM),
