@@ -25,7 +25,7 @@ mod unique;
 mod usage;
 pub mod write;
 
-pub use aggregate::answering;
+pub use aggregate::{answering, read_group};
 pub use audit::Auditor;
 pub use auth::policy::make_default_roles;
 pub use backup::BackupSource;

@@ -16,22 +16,24 @@ pub(crate) struct Scalable {
     pub resource: Resource,
     /// How people write it: `deployments.apps`.
     pub name: String,
-    /// Where an object has the replicas that are wanted, and its selector. `None`: they have no scale.
-    paths: Option<[String; 2]>,
+    /// Where an object has the replicas that are wanted, those that it has, and its selector. `None`: they have no scale.
+    paths: Option<[String; 3]>,
 }
 
 /// The scale of an object.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Scale {
     pub replicas: i64,
+    /// How many it says that it has.
+    pub counted: i64,
     /// `None`: it says of no pods that they are its own.
     pub selector: Option<Selector>,
 }
 
 impl Scalable {
     fn of(kind: &dyn Strategy) -> Self {
-        let (info, [wanted, _, selects]) = (kind.info(), kind.scale_paths());
-        let paths = info.has(Subresource::Scale).then(|| [wanted.to_owned(), selects.to_owned()]);
+        let info = kind.info();
+        let paths = info.has(Subresource::Scale).then(|| kind.scale_paths().map(str::to_owned));
         Self { resource: Resource::new(info.group, info.plural), name: info.qualified(), paths }
     }
 
@@ -56,7 +58,7 @@ impl Scalable {
         built_in.or_else(|| view.get(&definition_of(resource)).and_then(Self::defined))
     }
 
-    fn paths(&self) -> Result<&[String; 2], String> {
+    fn paths(&self) -> Result<&[String; 3], String> {
         self.paths.as_ref().ok_or_else(|| format!("{} does not implement the scale subresource", self.name))
     }
 
@@ -65,7 +67,7 @@ impl Scalable {
     /// # Errors
     /// They have none.
     pub fn scale(&self, object: &Object) -> Result<Scale, String> {
-        let [wanted, selects] = self.paths()?;
+        let [wanted, counted, selects] = self.paths()?;
         let json: Value = serde_json::from_slice(&object.json).map_err(|error| error.to_string())?;
         let selector = json.at(selects);
         let selector = match selector.as_str() {
@@ -73,13 +75,13 @@ impl Scalable {
             None => Selector::from_json(selector).ok(),
         };
         let selector = selector.filter(|selector| !selector.is_everything());
-        Ok(Scale { replicas: json.int(wanted).unwrap_or(0), selector })
+        Ok(Scale { replicas: json.int(wanted).unwrap_or(0), counted: json.int(counted).unwrap_or(0), selector })
     }
 
     /// The patch that gives one of its objects another size.
     pub fn sized(&self, replicas: i32) -> Value {
         let mut patch = json!({});
-        if let Ok([wanted, _]) = self.paths() {
+        if let Ok([wanted, ..]) = self.paths() {
             set(&mut patch, wanted, replicas);
         }
         patch

@@ -1,11 +1,13 @@
 //! API groups that other servers serve: an APIService names the service behind a group and version, and requests are passed on to it in
 //! the name of who sent them.
 
+mod ask;
 mod available;
 mod discovery;
 mod pass;
 mod service;
 
+pub use ask::read_group;
 pub use available::answering;
 pub(crate) use service::ApiService;
 

@@ -24,6 +24,8 @@ use std::time::Duration;
 /// A server that is asked what it serves has so long.
 const PATIENCE: Duration = Duration::from_secs(5);
 const LONGEST: usize = 16 << 20;
+/// So much of a refusal is kept: it ends in conditions and Events.
+const WORDS_MOST: usize = 1000;
 /// How headers begin by which clients say who asks: of those that a master has judged, its own word is left.
 const SAYING_WHO: [&str; 2] = ["x-remote-", "impersonate-"];
 /// What the name of a header cannot hold.
@@ -136,14 +138,26 @@ impl ApiService {
     /// It does not answer with one.
     pub(super) async fn document(&self, api: &Api, nodes: &NodeClients, path: &str) -> Result<Value, Status> {
         let masters = UserInfo::new("system:aggregator", [crate::auth::MASTERS.to_owned()]);
+        self.get((api, nodes), &masters, path).await
+    }
+
+    /// Reads JSON on a user's behalf.
+    ///
+    /// # Errors
+    /// The server does not answer with any, or refuses: then the message is its own, if it has one.
+    pub(super) async fn get(&self, ways: (&Api, &NodeClients), user: &UserInfo, path: &str) -> Result<Value, Status> {
         let request = Request::get(path).body(Full::new(Bytes::new())).map_err(|error| self.away(&error))?;
         let asking = async {
-            let answer = self.send((api, nodes), &masters, request).await?;
-            if !answer.status().is_success() {
-                return Err(self.away(&format!("it answered {} for {path}", answer.status())));
+            let (head, body) = self.send(ways, user, request).await?.into_parts();
+            let body = Limited::new(body, LONGEST).collect().await.map_err(|error| self.away(&error))?;
+            let json = serde_json::from_slice::<Value>(&body.to_bytes());
+            if head.status.is_success() {
+                return json.map_err(|error| self.away(&error));
             }
-            let body = Limited::new(answer.into_body(), LONGEST).collect().await.map_err(|error| self.away(&error))?;
-            serde_json::from_slice(&body.to_bytes()).map_err(|error| self.away(&error))
+            Err(match json.unwrap_or_default()["message"].as_str() {
+                Some(words) => Status::unavailable(words.chars().take(WORDS_MOST).collect::<String>()),
+                None => self.away(&format!("it answered {} for {path}", head.status)),
+            })
         };
         tokio::time::timeout(PATIENCE, asking).await.unwrap_or_else(|_| Err(self.away(&"no answer in time")))
     }

@@ -1,5 +1,8 @@
 //! What each metric of an autoscaler says, for its status and for the size of its target.
 
+use super::adapted;
+use super::query::Scope;
+use super::readings::MetricAnswers;
 use super::replicas::{self, Answer, Goal, Question, Tolerance, Value};
 use super::usage::{PodUse, Usages};
 use crate::ownership::PodObject;
@@ -14,7 +17,11 @@ use raftsman_api::quantity::Quantity;
 pub(super) struct Known<'a> {
     pub pods: &'a [PodObject],
     pub usages: &'a dyn Usages,
+    pub scope: &'a Scope<'a>,
+    pub answers: &'a MetricAnswers,
+    /// How many pods it is to have, and how many it says that it has.
     pub current: i32,
+    pub counted: i32,
     pub tolerance: Tolerance,
     pub now: Timestamp,
 }
@@ -39,11 +46,6 @@ pub(super) struct Silent {
 /// It says nothing.
 pub(super) fn propose(known: &Known<'_>, spec: &MetricSpec) -> Result<Proposal, Silent> {
     let kind = spec.type_.as_str();
-    let absent = |reason: &'static str, what: &str, name: &str| Silent {
-        reason,
-        why: format!("unable to get metric {name}: this cluster serves no {what} metrics"),
-        first: format!("failed to get {what} metric value: this cluster serves no {what} metrics"),
-    };
     match (&spec.resource, &spec.container_resource) {
         (Some(source), _) if kind == "Resource" => {
             let (answer, metric) = by_resource(known, &source.name, None, &source.target).map_err(|why| Silent {
@@ -70,27 +72,10 @@ pub(super) fn propose(known: &Known<'_>, spec: &MetricSpec) -> Result<Proposal, 
             let status = MetricStatus { type_: kind.to_owned(), container_resource, ..MetricStatus::default() };
             Ok(Proposal { replicas: answer.replicas, metric, status })
         }
-        _ => {
-            let named = |name: Option<&String>| name.cloned().unwrap_or_default();
-            Err(match kind {
-                "Pods" => {
-                    let name = named(spec.pods.as_ref().map(|source| &source.metric.name));
-                    absent("FailedGetPodsMetric", "pods", &name)
-                }
-                "Object" => {
-                    let name = named(spec.object.as_ref().map(|source| &source.metric.name));
-                    absent("FailedGetObjectMetric", "object", &name)
-                }
-                "External" => {
-                    let name = named(spec.external.as_ref().map(|source| &source.metric.name));
-                    absent("FailedGetExternalMetric", "external", &name)
-                }
-                _ => {
-                    let why = format!("unknown metric source type {kind:?}");
-                    Silent { reason: "InvalidMetricSourceType", first: why.clone(), why }
-                }
-            })
-        }
+        _ => adapted::propose(known, spec).unwrap_or_else(|| {
+            let why = format!("unknown metric source type {kind:?}");
+            Err(Silent { reason: "InvalidMetricSourceType", first: why.clone(), why })
+        }),
     }
 }
 

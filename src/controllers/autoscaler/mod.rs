@@ -1,16 +1,22 @@
 //! `autoscaling/v2 HorizontalPodAutoscaler`: as many pods as their usage asks for.
 //!
-//! A plan is made of what pods use, which is passed in ([`Usages`]), and of what was recommended of late, which every leader
-//! remembers for itself.
+//! A plan is made of what pods use and what adapters of metrics say, which are passed in ([`Usages`], [`Readings`]), and of what was
+//! recommended of late, which every leader remembers for itself.
 
+mod adapted;
+#[cfg(test)]
+mod adapted_tests;
 mod metrics;
 mod pace;
+mod query;
+mod readings;
 mod replicas;
 mod target;
 #[cfg(test)]
 mod tests;
 mod usage;
 
+pub use readings::{MetricAnswers, MetricQuery, MetricsApi, Readings};
 pub use usage::{ContainerUse, PodUse, UsageTable, Usages, autoscaled};
 
 use crate::objects::{self, AUTOSCALERS, PODS};
@@ -25,6 +31,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metrics::{Known, Proposal, Silent};
 use pace::{Memory, Told};
 use parking_lot::Mutex;
+use query::Scope;
 use raftsman_api::quantity::Quantity;
 use raftsman_state::{Change, Object, View};
 use replicas::Tolerance;
@@ -41,13 +48,14 @@ const TOLERANCE: f64 = 0.1;
 /// The controller of HorizontalPodAutoscalers.
 pub struct Autoscalers {
     usages: Arc<dyn Usages>,
+    readings: Arc<Readings>,
     memories: Mutex<HashMap<WorkKey, Memory>>,
 }
 
 impl Autoscalers {
     /// One that goes by these.
-    pub fn new(usages: Arc<dyn Usages>) -> Self {
-        Self { usages, memories: Mutex::default() }
+    pub fn new(usages: Arc<dyn Usages>, readings: Arc<Readings>) -> Self {
+        Self { usages, readings, memories: Mutex::default() }
     }
 }
 
@@ -56,10 +64,13 @@ struct Work<'a> {
     view: &'a View,
     now: &'a Now,
     usages: &'a dyn Usages,
+    readings: &'a Readings,
     subject: Subject,
     autoscaler: &'a HorizontalPodAutoscaler,
     status: HorizontalPodAutoscalerStatus,
     plan: Plan,
+    /// What adapters must be asked before anything is decided.
+    open: Vec<MetricQuery>,
 }
 
 impl Work<'_> {
@@ -103,15 +114,24 @@ impl Controller for Autoscalers {
         let found = objects::get::<HorizontalPodAutoscaler>(view, key).filter(|(object, _)| !object.meta.deleting);
         let Some((object, autoscaler)) = found else {
             self.memories.lock().remove(key);
+            self.readings.forget(key);
             return Plan::none();
         };
+        if let Some(delay) = self.readings.awaited(key, now.mono) {
+            return Plan { requeue_after: Some(delay), ..Plan::none() };
+        }
         let subject = Subject { object, names: ("autoscaling/v2", "HorizontalPodAutoscaler") };
         let status = autoscaler.status.clone().unwrap_or_default();
         let plan = Plan { requeue_after: Some(EVERY), ..Plan::none() };
-        let mut work = Work { view, now, usages: &*self.usages, subject, autoscaler: &autoscaler, status, plan };
+        let (usages, readings, open) = (&*self.usages, &*self.readings, Vec::new());
+        let mut work = Work { view, now, usages, readings, subject, autoscaler: &autoscaler, status, plan, open };
         let mut memory = self.memories.lock().get(key).cloned().unwrap_or_default();
         let last = plan_with(&mut work, &mut memory);
         self.memories.lock().insert(key.clone(), memory);
+        if !work.open.is_empty() {
+            let ask = Action::Ask { about: key.clone(), question: serde_json::json!(work.open) };
+            return Plan { chains: vec![vec![ask]], requeue_after: Some(readings::SOONEST), ..Plan::none() };
+        }
         let patch = patch::status(&autoscaler.status, &work.status);
         let patch = patch.map(|patch| Action::merge_status(&work.subject.object, patch));
         work.plan.chain(last.into_iter().chain(patch).collect());
@@ -189,10 +209,19 @@ fn measure(work: &mut Work<'_>, target: &Target) -> Option<(i32, String)> {
         work.warn("FailedComputeMetricsReplicas", why);
         return None;
     }
-    let (known_usages, current) = (work.usages, target.replicas);
-    let tolerance = tolerance(work.autoscaler);
-    let known = Known { pods: &pods, usages: known_usages, current, tolerance, now: work.now.time };
+    let key = work.subject.object.key.clone();
     let specs = work.autoscaler.spec.metrics.as_deref().unwrap_or_default();
+    let scope = Scope { view: work.view, namespace: key.namespace(), pods: target.selector() };
+    let queries: Vec<MetricQuery> = specs.iter().filter_map(|spec| scope.query(spec)?.ok()).collect();
+    let answers =
+        if queries.is_empty() { Some(Arc::default()) } else { work.readings.read(&key, &queries, work.now.mono) };
+    let Some(answers) = answers else {
+        work.open = queries;
+        return None;
+    };
+    let (usages, current, counted) = (work.usages, target.replicas, target.counted);
+    let (tolerance, now) = (tolerance(work.autoscaler), work.now.time);
+    let known = Known { pods: &pods, usages, scope: &scope, answers: &answers, current, counted, tolerance, now };
     let (mut statuses, mut best, mut silent) = (Vec::new(), None::<(i32, String)>, Vec::<Silent>::new());
     for spec in specs {
         match metrics::propose(&known, spec) {

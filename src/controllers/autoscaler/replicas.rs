@@ -15,6 +15,9 @@ const STARTING: Duration = Duration::from_secs(300);
 /// A pod that was never ready later than this after its start still starts.
 const FIRST_READY: Duration = Duration::from_secs(30);
 
+/// Why nothing follows from a target without pods.
+pub(super) const NO_PODS: &str = "no pods returned by selector while calculating replica count";
+
 /// How far the usage may be from the target before anything is done.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tolerance {
@@ -23,7 +26,7 @@ pub(super) struct Tolerance {
 }
 
 impl Tolerance {
-    fn holds(self, ratio: f64) -> bool {
+    pub fn holds(self, ratio: f64) -> bool {
         (1.0 - self.down..=1.0 + self.up).contains(&ratio)
     }
 }
@@ -86,7 +89,7 @@ fn ratio(measured: &Measured<'_>, goal: &Goal) -> Result<(f64, i64, Option<i32>)
 }
 
 /// So many pods; casts of what is out of range end at its bounds.
-fn count(ratio: f64, pods: usize) -> i32 {
+pub(super) fn count(ratio: f64, pods: usize) -> i32 {
     (ratio * pods as f64).ceil() as i32
 }
 
@@ -96,7 +99,7 @@ fn count(ratio: f64, pods: usize) -> i32 {
 /// Why nothing can be said.
 pub(super) fn answer(question: &Question<'_>, goal: &Goal) -> Result<Answer, String> {
     if question.pods.is_empty() {
-        return Err("no pods returned by selector while calculating replica count".to_owned());
+        return Err(NO_PODS.to_owned());
     }
     let (mut measured, mut unready, mut missing) = (Measured::new(), Vec::new(), Vec::new());
     for held in question.pods {

@@ -12,6 +12,8 @@ pub(super) struct Target {
     object: Arc<Object>,
     kind: Scalable,
     pub replicas: i32,
+    /// How many pods it says that it has.
+    pub counted: i32,
     selector: Option<Selector>,
 }
 
@@ -27,8 +29,8 @@ pub(super) fn find(view: &View, namespace: &str, to: &CrossVersionObjectReferenc
     let object = view.get(&Key::new(&kind.resource, namespace, &to.name));
     let object = object.ok_or_else(|| format!("{} {:?} not found", kind.name, to.name))?;
     let scale = kind.scale(object)?;
-    let replicas = i32::try_from(scale.replicas).unwrap_or(i32::MAX);
-    Ok(Target { object: object.clone(), kind, replicas, selector: scale.selector })
+    let [replicas, counted] = [scale.replicas, scale.counted].map(|count| i32::try_from(count).unwrap_or(i32::MAX));
+    Ok(Target { object: object.clone(), kind, replicas, counted, selector: scale.selector })
 }
 
 impl Target {

@@ -8,15 +8,16 @@ use raftsman_api::value::{At, set};
 use serde_json::{Value, json};
 
 /// A Deployment whose pods ask for half a core each, and an autoscaler of it.
-struct World {
-    cluster: Cluster,
+pub(super) struct World {
+    pub cluster: Cluster,
     table: Arc<UsageTable>,
-    controller: Autoscalers,
-    key: Key,
+    pub readings: Arc<Readings>,
+    pub controller: Autoscalers,
+    pub key: Key,
 }
 
 impl World {
-    fn new(replicas: i64, spec: Value) -> Self {
+    pub fn new(replicas: i64, spec: Value) -> Self {
         let mut cluster = Cluster::default();
         cluster.put(json!({
             "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "x"},
@@ -33,13 +34,15 @@ impl World {
         spec.as_object().unwrap().iter().for_each(|(field, value)| autoscaler["spec"][field] = value.clone());
         let key = cluster.put(autoscaler).key.clone();
         let table = Arc::new(UsageTable::default());
-        let mut world = Self { cluster, controller: Autoscalers::new(table.clone()), table, key };
+        let readings = Arc::new(Readings::default());
+        let controller = Autoscalers::new(table.clone(), readings.clone());
+        let mut world = Self { cluster, controller, table, readings, key };
         world.cluster.pass(3600);
         world
     }
 
     /// Has as many pods as are wanted, each of which uses so many thousandths of a core; one for which there is none is silent.
-    fn pods(&mut self, used: &[i64]) {
+    pub fn pods(&mut self, used: &[i64]) {
         let deployment = Key::new(&DEPLOYMENTS, "x", "web");
         self.cluster.edit(&deployment, |deployment| set(deployment, "spec.replicas", used.len()));
         for name in self.cluster.names(&PODS) {
@@ -75,7 +78,7 @@ impl World {
     }
 
     /// Status and reason of a condition.
-    fn condition(&self, kind: &str) -> String {
+    pub fn condition(&self, kind: &str) -> String {
         let autoscaler = self.cluster.json(&self.key);
         let found = autoscaler.list("status.conditions").iter().find(|condition| condition.text("type") == kind);
         found.map(|found| format!("{} {}", found.text("status"), found.text("reason"))).unwrap_or_default()
@@ -157,10 +160,6 @@ fn what_cannot_be_scaled_is_told() {
         World::new(2, json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "gone"}}));
     world.step();
     assert_eq!(world.condition("AbleToScale"), "False FailedGetScale");
-    let pods = json!({"metric": {"name": "requests"}, "target": {"type": "AverageValue", "averageValue": "10"}});
-    let mut world = World::new(2, json!({"metrics": [{"type": "Pods", "pods": pods}]}));
-    world.pods(&[100, 100]);
-    assert_eq!((world.step(), world.condition("ScalingActive").as_str()), (2, "False FailedGetPodsMetric"));
     let mut world = World::new(2, json!({}));
     let mut rival = world.cluster.json(&world.key);
     set(&mut rival, "metadata.name", "rival");

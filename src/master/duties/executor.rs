@@ -1,9 +1,11 @@
 //! Carries out plans through the one write path, fenced by the leadership's term. It makes no choices.
 
 use super::Scheduling;
+use super::adapters::Adapters;
 use raftsman_api::kind::Subresource;
 use raftsman_api::status::Status;
 use raftsman_apiserver::write::{Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Target, WriteOptions};
+use raftsman_controllers::objects::AUTOSCALERS;
 use raftsman_controllers::{Action, ExecuteError, Executor};
 use raftsman_state::Key;
 use serde_json::{Value, json};
@@ -14,19 +16,19 @@ use std::sync::Arc;
 pub struct ApiExecutor {
     api: Arc<Api>,
     term: Option<u64>,
-    scheduling: Option<Arc<Scheduling>>,
+    asked: Option<(Arc<Scheduling>, Arc<Adapters>)>,
 }
 
 impl ApiExecutor {
     /// An executor whose writes are refused once the term is over; `None`: unfenced.
     pub fn new(api: Arc<Api>, term: Option<u64>) -> Self {
-        Self { api, term, scheduling: None }
+        Self { api, term, asked: None }
     }
 
-    /// The same, and it carries the scheduler's questions to those who have a say.
+    /// The same, and it carries questions: the scheduler's to those who have a say, autoscalers' to adapters of metrics.
     #[must_use]
-    pub fn asking(self, scheduling: Arc<Scheduling>) -> Self {
-        Self { scheduling: Some(scheduling), ..self }
+    pub(super) fn asking(self, scheduling: Arc<Scheduling>, adapters: Arc<Adapters>) -> Self {
+        Self { asked: Some((scheduling, adapters)), ..self }
     }
 
     fn caller(&self, controller: &str) -> Caller {
@@ -115,8 +117,11 @@ impl Executor for ApiExecutor {
                 let binding = Binding { uid: Some(uid.to_string()), ..Binding::to(&**node) };
                 self.api.bind(&caller, pod.namespace(), pod.name(), &binding, &options).await.map(drop)
             }
-            Action::Ask { about, question } => match &self.scheduling {
-                Some(scheduling) => return scheduling.ask(about, question).await,
+            Action::Ask { about, question } => match &self.asked {
+                Some((_, adapters)) if about.resource == *AUTOSCALERS => {
+                    return adapters.ask(caller.user, about, question);
+                }
+                Some((scheduling, _)) => return scheduling.ask(about, question).await,
                 None => return Err(ExecuteError::Refused("nobody is there to be asked".to_owned())),
             },
             Action::AssignPodCidr { node, uid, cidrs } => {

@@ -1,6 +1,7 @@
 //! Starts the duties when this member leads and stops them when it no longer does.
 
 use crate::backups::ScheduledBackups;
+use crate::duties::adapters::Adapters;
 use crate::duties::backend::BackendDuty;
 use crate::duties::carriers::Carriers;
 use crate::duties::ready::ReadyClient;
@@ -113,11 +114,14 @@ impl Duties {
             }
         }));
         let used = Arc::new(UsageTable::default());
+        let adapters =
+            Arc::new(Adapters { api: self.api.clone(), nodes: self.nodes.clone(), readings: Arc::default() });
         let settings = || Settings {
             first_objects: first_objects.clone(),
             ca_pem: self.ca.clone(),
             heartbeats: heartbeats.clone(),
             usages: used.clone(),
+            readings: adapters.readings.clone(),
             node_grace: Duration::from_secs(self.config.timing.node_grace_seconds.into()),
             pod_ranges: self.config.network.pod_ranges(),
             fencing_deadline: Duration::from_secs(self.config.timing.fencing_deadline_seconds.into()),
@@ -126,7 +130,8 @@ impl Duties {
             terminated_pods: TERMINATED_PODS,
         };
         let store = self.api.store();
-        let executor = Arc::new(ApiExecutor::new(self.api.clone(), Some(term)).asking(self.scheduling.clone()));
+        let executor =
+            Arc::new(ApiExecutor::new(self.api.clone(), Some(term)).asking(self.scheduling.clone(), adapters.clone()));
         let controllers = || {
             let mut controllers = raftsman_controllers::all(settings());
             controllers.push(Arc::new(SchedulerDriver::new(&self.scheduling.config, self.scheduling.opinions.clone())));

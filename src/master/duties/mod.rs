@@ -1,5 +1,6 @@
 //! What only the leader does: begins with a leadership, ends with it.
 
+mod adapters;
 mod backend;
 mod carriers;
 mod executor;
