@@ -13,6 +13,7 @@ mod cron_job;
 mod daemon_set;
 mod definitions;
 mod deployment;
+mod devices;
 mod disruption;
 mod endpoints;
 mod event_ttl;
@@ -64,7 +65,9 @@ mod volumes;
 use raftsman_api::conditions;
 
 pub use action::{Action, EventType, Note, ObjectRef};
-pub use autoscaler::{ContainerUse, PodUse, UsageTable, Usages, autoscaled};
+pub use autoscaler::{
+    ContainerUse, MetricAnswers, MetricQuery, MetricsApi, PodUse, Readings, UsageTable, Usages, autoscaled,
+};
 pub use controller::Controller;
 pub use events::{Correlator as EventCorrelator, Scribe, Source as EventSource, record as record_event};
 pub use executor::{Clock, ExecuteError, Executor, SystemClock, Views};

@@ -66,6 +66,14 @@ resources! {
     ATTACHMENTS = "storage.k8s.io/volumeattachments";
     /// `storage.k8s.io/v1 StorageClass`.
     STORAGE_CLASSES = "storage.k8s.io/storageclasses";
+    /// `resource.k8s.io/v1 ResourceClaim`.
+    DEVICE_CLAIMS = raftsman_api::devices::CLAIMS;
+    /// `resource.k8s.io/v1 ResourceClaimTemplate`.
+    DEVICE_TEMPLATES = raftsman_api::devices::TEMPLATES;
+    /// `resource.k8s.io/v1 DeviceClass`.
+    DEVICE_CLASSES = raftsman_api::devices::CLASSES;
+    /// `resource.k8s.io/v1 ResourceSlice`.
+    DEVICE_SLICES = raftsman_api::devices::SLICES;
     /// `rbac.authorization.k8s.io/v1 ClusterRole`.
     CLUSTER_ROLES = "rbac.authorization.k8s.io/clusterroles";
     /// `networking.k8s.io/v1 ServiceCIDR`.

@@ -7,6 +7,7 @@ use crate::cron_job::CronJobs;
 use crate::daemon_set::DaemonSets;
 use crate::definitions::Definitions;
 use crate::deployment::Deployments;
+use crate::devices::DeviceClaims;
 use crate::disruption::Disruptions;
 use crate::endpoints::{self, EndpointSliceMirroring};
 use crate::event_ttl::EventTtl;
@@ -30,7 +31,7 @@ use crate::simulation::Simulation;
 use crate::stateful_set::StatefulSets;
 use crate::taint_eviction::TaintEviction;
 use crate::volumes::{Attachments, EphemeralClaims, Volumes};
-use crate::{Controller, Heartbeats, Key, Usages};
+use crate::{Controller, Heartbeats, Key, Readings, Usages};
 use ipnet::IpNet;
 use raftsman_api::config::LoadBalancerConfig;
 use serde_json::Value;
@@ -47,6 +48,8 @@ pub struct Settings {
     pub heartbeats: Arc<dyn Heartbeats>,
     /// What pods use, as far as it was measured under this leadership.
     pub usages: Arc<dyn Usages>,
+    /// What adapters of metrics said under this leadership.
+    pub readings: Arc<Readings>,
     /// A node that was not heard of for so long is lost.
     pub node_grace: Duration,
     /// A fenced pod runs for so long after its node was last acknowledged, or for as long as its Node says if that is longer.
@@ -87,10 +90,11 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(CronJobs),
         Arc::new(Disruptions::default()),
         Arc::new(ResourceQuotas::default()),
-        Arc::new(Autoscalers::new(settings.usages)),
+        Arc::new(Autoscalers::new(settings.usages, settings.readings)),
         Arc::new(Volumes),
         Arc::new(Attachments),
         Arc::new(EphemeralClaims),
+        Arc::new(DeviceClaims),
         Arc::new(LoadBalancers { config: settings.load_balancer }),
         Arc::new(endpoints),
         Arc::new(slices),
@@ -129,6 +133,7 @@ mod tests {
                 ca_pem: String::new(),
                 heartbeats: heartbeats.clone(),
                 usages: usages.clone(),
+                readings: Arc::default(),
                 node_grace: Duration::from_secs(5),
                 fencing_deadline: Duration::from_secs(30),
                 pod_ranges: vec![("10.244.0.0/16".parse().unwrap(), 24), ("fd00::/56".parse().unwrap(), 64)],

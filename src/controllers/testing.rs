@@ -46,6 +46,7 @@ fn resource(object: &Value) -> Resource {
         "Endpoints" => "endpoints".to_owned(),
         "IPAddress" => "ipaddresses".to_owned(),
         "StorageClass" => "storageclasses".to_owned(),
+        "DeviceClass" => "deviceclasses".to_owned(),
         "CSIStorageCapacity" => "csistoragecapacities".to_owned(),
         kind => format!("{}s", kind.to_lowercase()),
     };
@@ -77,6 +78,7 @@ fn meta_of(object: &Value) -> Meta {
             };
             index.push(pair("pod-claim", &format!("{}/{claim}", meta::namespace(object))));
         }
+        index.extend(raftsman_api::devices::index(object).iter().map(|(name, value)| pair(name, value)));
         fields.push(pair("spec.nodeName", object.text("spec.nodeName")));
         fields.push(pair("status.phase", object.text("status.phase")));
     }

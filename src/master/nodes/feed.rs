@@ -5,6 +5,7 @@ use bytes::Bytes;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use raftsman_api::backend::SETTINGS;
 use raftsman_api::config::DNS_CONFIG_MAP;
+use raftsman_api::devices;
 use raftsman_api::kind::read;
 use raftsman_api::load_balancer::{RESERVATIONS, SILENT};
 use raftsman_api::references;
@@ -24,7 +25,8 @@ pub(super) const SHARED: [&str; 8] =
 const CLASSES: &str = "node.k8s.io/runtimeclasses";
 
 /// Resources of which a node gets what its pods name.
-pub(super) const NAMED: [&str; 5] = ["secrets", "configmaps", CLAIMS, VOLUMES, "storage.k8s.io/volumeattachments"];
+pub(super) const NAMED: [&str; 6] =
+    ["secrets", "configmaps", CLAIMS, VOLUMES, "storage.k8s.io/volumeattachments", devices::CLAIMS];
 const CSI_DRIVERS: &str = "storage.k8s.io/csidrivers";
 const CLAIMS: &str = "persistentvolumeclaims";
 const VOLUMES: &str = "persistentvolumes";
@@ -276,6 +278,8 @@ fn references(object: &Object) -> BTreeSet<Key> {
     let spec = || pod.iter().filter_map(|pod| pod.spec.as_ref());
     let volumes = spec().flat_map(|spec| spec.volumes.iter().flatten()).filter(|volume| volume.ephemeral.is_some());
     let own = volumes.map(|volume| (CLAIMS, format!("{}-{}", object.key.name(), volume.name)));
-    let named = spec().flat_map(references::of_pod).chain(own);
+    let sources = pod.iter().flat_map(|pod| devices::of_pod(pod));
+    let of_devices = sources.filter_map(|(_, source)| Some((devices::CLAIMS, source.claim()?.to_owned())));
+    let named = spec().flat_map(references::of_pod).chain(own).chain(of_devices);
     named.map(|(resource, name)| Key::new(&Resource::from(resource), object.key.namespace(), &name)).collect()
 }

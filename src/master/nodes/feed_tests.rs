@@ -193,3 +193,19 @@ fn what_isolates_a_pod_comes_before_it_and_goes_after_it() {
     assert_eq!(gone, ["delete pods a", "delete secrets mine", "delete raftsman.io/policies few", "synced"]);
     assert!(feed.step(&state.view()).unwrap().is_empty());
 }
+
+#[test]
+fn a_node_gets_the_device_claims_of_its_own_pods() {
+    const CLAIMS: &str = raftsman_api::devices::CLAIMS;
+    let mut state = State::default();
+    ["named", "made", "other"].iter().for_each(|name| put(&mut state, CLAIMS, name, json!({})));
+    let entries = json!([{"name": "a", "resourceClaimName": "named"}, {"name": "b", "resourceClaimTemplateName": "t"}]);
+    let mut pod = json!({"metadata": {}, "spec": {"nodeName": "n1", "containers": [], "resourceClaims": entries}});
+    put(&mut state, "pods", "p", pod.clone());
+    let mut feed = Feed::new("n1");
+    assert_eq!(texts(feed.full(&state.view())), ["put pods p", &format!("put {CLAIMS} named"), "synced"]);
+    pod["status"] = json!({"resourceClaimStatuses": [{"name": "b", "resourceClaimName": "made"}]});
+    put(&mut state, "pods", "p", pod);
+    put(&mut state, CLAIMS, "other", json!({"spec": {}}));
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), [&format!("put {CLAIMS} made"), "put pods p", "synced"]);
+}

@@ -21,6 +21,7 @@ impl Lanes {
             Message::Mirror(mirror) => Some(format!("{}/{}", mirror.namespace, mirror.name)),
             Message::Volume(report) => Some(report.uid.clone()),
             Message::Drivers(_) => Some("drivers".to_owned()),
+            Message::DeviceDrivers(_) => Some("device drivers".to_owned()),
             Message::Node(_) => Some(String::new()),
             _ => None,
         }

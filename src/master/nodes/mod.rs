@@ -1,5 +1,6 @@
 //! Streams of nodes: desired state down, status up, signs of life to the leader.
 
+mod devices;
 mod feed;
 mod heartbeats;
 mod lanes;

@@ -179,6 +179,7 @@ async fn report(reports: Reports, message: Up, out: &Out) {
         Up::Mirror(mirror) => mirror.sequence,
         Up::Volume(report) => report.sequence,
         Up::Drivers(report) => report.sequence,
+        Up::DeviceDrivers(report) => report.sequence,
         _ => 0,
     };
     let failed = || Some(Answer { sequence, error: "this master has failed".to_owned(), gone: false });
@@ -196,6 +197,7 @@ async fn carry_out(reports: &Reports, message: Up) -> Option<Answer> {
         Up::Mirror(mirror) => Some(reports.mirror(mirror).await),
         Up::Volume(report) => Some(reports.volume(report).await),
         Up::Drivers(report) => Some(reports.drivers(report).await),
+        Up::DeviceDrivers(report) => Some(reports.device_drivers(report).await),
         Up::Event(report) => {
             reports.event(report);
             None

@@ -1,0 +1,121 @@
+#![allow(clippy::unwrap_used)]
+
+use super::*;
+use crate::testing::Cluster;
+use raftsman_api::devices::FINALIZER;
+use raftsman_api::value::{At, set};
+use serde_json::{Value, json};
+
+fn pod(cluster: &mut Cluster, name: &str, node: Option<&str>, claim: Value) -> Arc<Object> {
+    cluster.put(json!({
+        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "x"},
+        "spec": {"containers": [], "nodeName": node, "resourceClaims": [claim]}, "status": {"phase": "Pending"},
+    }))
+}
+
+fn template(cluster: &mut Cluster) -> Arc<Object> {
+    let spec = json!({"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "gpus"}}]}});
+    cluster.put(json!({
+        "apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaimTemplate", "metadata": {"name": "t", "namespace": "x"},
+        "spec": {"metadata": {"labels": {"of": "t"}}, "spec": spec},
+    }))
+}
+
+fn allocated(cluster: &mut Cluster, finalizers: &[&str]) -> Key {
+    let claim = json!({
+        "apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim",
+        "metadata": {"name": "c", "namespace": "x", "finalizers": finalizers}, "spec": {}, "status": {"allocation": {}},
+    });
+    cluster.put(claim).key.clone()
+}
+
+/// The keys that the newest change of an object's resource concerns.
+fn woken(cluster: &Cluster, by: &Key) -> Vec<String> {
+    let view = cluster.view();
+    let change = view.changes_after(&by.resource, 0).unwrap().last().unwrap().clone();
+    DeviceClaims.wants(&change, &view).iter().map(|key| key.name().to_owned()).collect()
+}
+
+fn users(cluster: &Cluster, claim: &Key) -> Vec<String> {
+    cluster.json(claim).list("status.reservedFor").iter().map(|user| user.text("name").to_owned()).collect()
+}
+
+#[test]
+fn a_pod_gets_one_claim_of_its_template_which_goes_when_the_pod_has_ended() {
+    let mut cluster = Cluster::default();
+    let pod = pod(&mut cluster, "p", None, json!({"name": "gpu", "resourceClaimTemplateName": "t"}));
+    let told = cluster.step(&DeviceClaims, &pod.key).to_string();
+    assert!(
+        told.contains("FailedResourceClaimCreation: PodResourceClaim gpu: resource claim template \"t\""),
+        "{told}"
+    );
+    let template = template(&mut cluster);
+    assert_eq!(woken(&cluster, &template.key), ["p"]);
+    // The leader ends between its two writes.
+    let now = cluster.now();
+    let plan = DeviceClaims.plan(&cluster.view(), &pod.key, &now);
+    cluster.execute(plan.actions().next().unwrap()).unwrap();
+    cluster.settle(&[&DeviceClaims]);
+    let [name] = &cluster.names(&DEVICE_CLAIMS)[..] else { unreachable!("{:?}", cluster.names(&DEVICE_CLAIMS)) };
+    assert!(name.starts_with("p-gpu-"), "{name}");
+    assert_eq!(
+        cluster.json(&pod.key)["status"]["resourceClaimStatuses"],
+        json!([{"name": "gpu", "resourceClaimName": name}])
+    );
+    let claim = cluster.json(&Key::new(&DEVICE_CLAIMS, "x", name));
+    assert_eq!(claim["metadata"]["labels"], json!({"of": "t"}));
+    assert_eq!(claim["metadata"]["ownerReferences"][0]["uid"], *pod.meta.uid);
+    assert_eq!(claim["spec"], cluster.json(&template.key)["spec"]["spec"]);
+    cluster.edit(&pod.key, |pod| set(pod, "status.phase", "Succeeded"));
+    assert!(woken(&cluster, &pod.key).contains(name));
+    cluster.settle(&[&DeviceClaims]);
+    assert!(cluster.names(&DEVICE_CLAIMS).is_empty());
+}
+
+#[test]
+fn a_shared_claim_keeps_its_devices_until_its_last_pod_has_ended() {
+    let mut cluster = Cluster::default();
+    let claim = allocated(&mut cluster, &[FINALIZER]);
+    let [a, b] =
+        ["a", "b"].map(|name| pod(&mut cluster, name, Some("n1"), json!({"name": "gpu", "resourceClaimName": "c"})));
+    cluster.settle(&[&DeviceClaims]);
+    assert_eq!(users(&cluster, &claim), ["a", "b"], "pods that were bound by hand");
+    cluster.remove(&a.key);
+    assert!(woken(&cluster, &a.key).contains(&"c".to_owned()));
+    cluster.delete(cluster.json(&b.key), None, None);
+    cluster.settle(&[&DeviceClaims]);
+    assert_eq!(users(&cluster, &claim), ["b"], "it runs until its node says otherwise");
+    assert!(cluster.json(&claim).has("status.allocation"));
+    cluster.edit(&b.key, |pod| set(pod, "status.phase", "Failed"));
+    let waiting = pod(&mut cluster, "w", None, json!({"name": "gpu", "resourceClaimName": "c"}));
+    cluster.settle(&[&DeviceClaims]);
+    assert_eq!(cluster.json(&claim)["status"], json!({}));
+    assert!(cluster.json(&claim).has("metadata.finalizers"), "the scheduler is about to allocate it");
+    cluster.remove(&waiting.key);
+    cluster.settle(&[&DeviceClaims]);
+    assert!(!cluster.json(&claim).has("metadata.finalizers"));
+}
+
+#[test]
+fn what_somebody_else_allocated_is_left_to_them() {
+    let mut cluster = Cluster::default();
+    let claim = allocated(&mut cluster, &[]);
+    let gone = json!({"resource": "pods", "name": "gone", "uid": "u"});
+    cluster.edit(&claim, |claim| set(claim, "status.reservedFor", json!([gone])));
+    cluster.settle(&[&DeviceClaims]);
+    assert_eq!(cluster.json(&claim)["status"], json!({"allocation": {}}));
+}
+
+#[test]
+fn long_names_make_names_that_the_api_takes() {
+    let mut cluster = Cluster::default();
+    template(&mut cluster);
+    for length in 40..80 {
+        let entry = json!({"name": "g".repeat(20), "resourceClaimTemplateName": "t"});
+        pod(&mut cluster, &format!("{}a", "a.".repeat(length)), None, entry);
+    }
+    cluster.settle(&[&DeviceClaims]);
+    let names = cluster.names(&DEVICE_CLAIMS);
+    assert_eq!(names.len(), 40);
+    assert!(names.iter().all(|name| name.len() <= 63 && !name.contains(".-")), "{names:?}");
+}
