@@ -7,6 +7,7 @@ use crate::constraint::Constraint;
 use crate::disk::{self, Disk};
 use crate::term::PodTerms;
 use k8s_openapi::api::core::v1::{Affinity, Container, Pod, PodSpec, Toleration};
+use raftsman_api::devices::{self, Source};
 use raftsman_controllers::Key;
 use raftsman_state::{Meta, Object};
 use std::collections::BTreeMap;
@@ -66,13 +67,15 @@ pub struct Choice {
     pub never_preempts: bool,
     /// What its claims ask of its place; filled in when it is to be placed.
     pub volumes: VolumeDemand,
+    /// Its claims of devices.
+    pub devices: Vec<Source>,
 }
 
 impl Demand {
     /// What a pod asks for that looks for a node.
     pub fn of(object: &Object, pod: &Pod) -> Self {
         let mut demand = Self::placed(object, pod);
-        demand.choice = pod.spec.as_ref().map(|spec| Box::new(Choice::of(object, spec)));
+        demand.choice = pod.spec.as_ref().map(|spec| Box::new(Choice::of(object, pod, spec)));
         demand
     }
 
@@ -118,6 +121,11 @@ impl Demand {
         }
     }
 
+    /// Its claims of devices, as long as it has no node.
+    pub fn device_claims(&self) -> &[Source] {
+        self.choice.as_ref().map_or(&[], |choice| &choice.devices)
+    }
+
     /// The value of one of its labels.
     pub fn label(&self, key: &str) -> Option<&str> {
         self.meta.label(key)
@@ -155,7 +163,7 @@ fn beyond(pod: &Pod) -> Amounts {
 }
 
 impl Choice {
-    fn of(object: &Object, spec: &PodSpec) -> Self {
+    fn of(object: &Object, pod: &Pod, spec: &PodSpec) -> Self {
         let node_affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.clone());
         let spread = spec.topology_spread_constraints.iter().flatten();
         let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
@@ -171,6 +179,7 @@ impl Choice {
             images: images.chain(volumes).map(with_tag).collect(),
             never_preempts: spec.preemption_policy.as_deref() == Some("Never"),
             volumes: VolumeDemand::default(),
+            devices: devices::of_pod(pod).map(|(_, source)| source).collect(),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Decisions as plans: the scheduler among the leader's controllers.
 
 use crate::config::{Configuration, Extender};
+use crate::devices::{self, Step};
 use crate::index::CSI_NODES;
 use crate::opinions::{Answer, Ask, Opinions, Outside};
 use crate::pending::{Pending, Terms};
@@ -55,7 +56,7 @@ struct Planning<'a> {
     plan: Plan,
     /// More pods are ready than one plan decides.
     busy: bool,
-    /// Extenders must be heard before some pods are decided.
+    /// Extenders must be heard, or claims be written, before some pods are decided.
     asking: bool,
     row: Row,
     /// Pods that fitted nowhere, and what was said: others that ask for the same need not be judged again.
@@ -120,6 +121,9 @@ impl Controller for SchedulerDriver {
             &objects::NAMESPACES,
             &CSI_NODES,
             &CAPACITIES,
+            &objects::DEVICE_CLAIMS,
+            &objects::DEVICE_CLASSES,
+            &objects::DEVICE_SLICES,
         ];
         let concerns = concerning.iter().any(|known| *resource == ***known);
         if concerns { vec![queue()] } else { Vec::new() }
@@ -203,6 +207,15 @@ impl Planning<'_> {
         }
         let (schedulers, opinions) = (self.schedulers, self.opinions);
         let scheduler = schedulers.of(&demand);
+        let has_devices = !demand.device_claims().is_empty() && scheduler.filters(devices::RULE);
+        if has_devices && index.devices.is_writing(&demand) {
+            // It stays ready.
+            self.asking = true;
+            return;
+        }
+        if has_devices && devices::is_being_made(&index.view, &demand) && !pending.has_waited(key) {
+            return pending.waits(key, now.mono, scheduler.rule(devices::RULE));
+        }
         if !demand.claims.is_empty() {
             let volumes = VolumeDemand::of(&index.view, &object, &pod);
             if volumes.waiting && volumes.refused.is_none() {
@@ -235,15 +248,29 @@ impl Planning<'_> {
                 self.asking = true;
             }
             Decision::Bind(node) => {
+                let step = has_devices.then(|| devices::reserve(index, &demand, &node)).transpose();
+                let mut chain = match step {
+                    Ok(None) => Vec::new(),
+                    Ok(Some(Step::Reserve(writes))) => writes,
+                    Ok(Some(Step::Protect(writes))) => {
+                        self.plan.chain(writes);
+                        index.assume(&demand, &node, true);
+                        return pending.waits(key, now.mono, scheduler.rule(devices::RULE));
+                    }
+                    Err(why) => {
+                        let (by, preemption) = (scheduler.rule(devices::RULE), Preemption::NotNow(String::new()));
+                        return self.refuse(&object, &pod, &demand, (why, by, preemption));
+                    }
+                };
                 let untold = demand.choice.as_ref().map(|choice| &choice.volumes.untold[..]).unwrap_or_default();
                 untold.iter().for_each(|claim| self.plan.push(actions::tell(claim, &node)));
                 index.assume(&demand, &node, !untold.is_empty());
                 if untold.is_empty() {
                     let binder = others(|extender| !extender.bind_verb.is_empty());
-                    let mut chain = vec![match &binder[..] {
+                    chain.push(match &binder[..] {
                         [] => actions::bind(&object, &node),
                         _ => actions::ask(&object, binder, Ask::Bind(node.clone())),
-                    }];
+                    });
                     if self.busy {
                         self.state.untold.push_back((object, node));
                     } else {
@@ -252,10 +279,14 @@ impl Planning<'_> {
                     self.plan.chain(chain);
                     pending.tried(key, now.mono, None);
                 } else {
+                    self.plan.chain(chain);
                     pending.waits(key, now.mono, scheduler.rule("VolumeBinding"));
                 }
             }
             Decision::Unschedulable { message, by, preemption } => {
+                if has_devices && matches!(preemption, Preemption::Hopeless(_)) {
+                    self.plan.chain(devices::give_up(index, &demand).into_iter().collect());
+                }
                 self.refuse(&object, &pod, &demand, (message, by, preemption));
             }
         }
@@ -326,6 +357,7 @@ fn asks_the_same(refused: &Demand, pod: &Demand) -> bool {
     let alone = |pod: &Demand| {
         pod.terms.is_empty()
             && pod.claims.is_empty()
+            && pod.device_claims().is_empty()
             && pod.choice.as_ref().is_some_and(|choice| choice.spread.is_empty())
     };
     let (Some(theirs), Some(own)) = (&refused.choice, &pod.choice) else { return false };

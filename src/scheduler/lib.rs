@@ -10,6 +10,7 @@ mod amounts;
 mod config;
 mod constraint;
 mod demand;
+mod devices;
 mod disk;
 mod driver;
 #[cfg(test)]

@@ -39,6 +39,10 @@ pub enum News {
     Claim(Key),
     /// A volume or a storage class appeared or changed, or what a node says of its volumes.
     Volume,
+    /// A claim of devices appeared, changed or is gone.
+    DeviceClaim(Key),
+    /// A device has become free, or slices or classes of devices have changed.
+    Devices,
     /// A namespace appeared or has other labels.
     Namespace,
 }

@@ -5,6 +5,7 @@ use crate::config::{Configuration, USUAL};
 use crate::rules::RuleSet;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_api::devices;
 use raftsman_controllers::{Key, objects};
 use raftsman_state::Object;
 use std::cmp::Reverse;
@@ -42,6 +43,7 @@ pub struct Waiting {
     pub gated: bool,
     created: Option<Timestamp>,
     attempts: u32,
+    waited: bool,
     stage: Stage,
 }
 
@@ -102,10 +104,11 @@ impl Pending {
             return None;
         }
         let held = self.take(&object.key).filter(|held| held.object.meta.uid == object.meta.uid);
-        // Its status is what we write ourselves; anything else may help.
+        // Its status is what we write ourselves, but for the claims that were made for it; anything else may help.
         let same = held.as_ref().filter(|held| {
             held.object.meta.labels == object.meta.labels
-                && objects::decode::<Pod>(&held.object).is_some_and(|old| old.spec == pod.spec)
+                && objects::decode::<Pod>(&held.object)
+                    .is_some_and(|old| old.spec == pod.spec && devices::of_pod(&old).eq(devices::of_pod(pod)))
         });
         let demand = same.map_or_else(|| Arc::new(Demand::of(object, pod)), |held| held.demand.clone());
         let stage = match (&held, same) {
@@ -119,6 +122,7 @@ impl Pending {
             demand: demand.clone(),
             gated: spec.is_some_and(|spec| spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty())),
             created: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
+            waited: same.is_some_and(|held| held.waited),
             attempts: held.map_or(0, |held| held.attempts),
             stage,
         };
@@ -220,6 +224,11 @@ impl Pending {
     /// It waits for the next step of something that is under way: that is no failure, and is not backed off.
     pub fn waits(&mut self, key: &Key, now: Duration, by: RuleSet) {
         self.enter(key, |_| Stage::Refused { by, due: now, anyway: now + UNDER_WAY });
+    }
+
+    /// Whether it has waited so before, and nothing has come of it.
+    pub fn has_waited(&mut self, key: &Key) -> bool {
+        self.pods.get_mut(key).is_some_and(|waiting| std::mem::replace(&mut waiting.waited, true))
     }
 
     /// It waits until it is changed itself.

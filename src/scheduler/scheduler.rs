@@ -119,6 +119,11 @@ impl Scheduler {
         known.map_or(RuleSet::ALL, |rule| RuleSet::default().with(rule))
     }
 
+    /// Whether a rule refuses nodes in this profile.
+    pub fn filters(&self, name: &str) -> bool {
+        self.seats.iter().any(|seat| seat.rule.name() == name && seat.part.filters)
+    }
+
     /// Chooses a node. The same pod on the same index gets the same answer.
     pub fn schedule(&self, index: &Index, pod: &Demand, outside: Outside<'_>) -> Decision {
         self.search(index, pod, outside).0

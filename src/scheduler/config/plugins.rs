@@ -16,8 +16,7 @@ const ALWAYS: [&str; 4] = ["SchedulingGates", "PrioritySort", "NodeName", "Defau
 /// The one that makes room for more important pods.
 pub const PREEMPTION: &str = "DefaultPreemption";
 /// Plugins of upstream that this scheduler does not have: to leave them out changes nothing.
-const ABSENT: [&str; 5] =
-    ["DynamicResources", "NodeDeclaredFeatures", "GangScheduling", "TopologyPlacementGenerator", "PodGroupPodsCount"];
+const ABSENT: [&str; 4] = ["NodeDeclaredFeatures", "GangScheduling", "TopologyPlacementGenerator", "PodGroupPodsCount"];
 
 /// What a set says of a plugin: `None` leaves it to others.
 fn says(set: &PluginSet, name: &str) -> Option<(bool, Option<i64>)> {

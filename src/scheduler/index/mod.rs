@@ -17,6 +17,7 @@ pub use terms::{HeldTerms, Wish};
 pub use topology::{DomainId, Topology};
 
 use crate::demand::Demand;
+use crate::devices::Inventory;
 use crate::news::{AllNews, News};
 use crate::pending::Pending;
 use crate::supply::CAPACITIES;
@@ -45,6 +46,8 @@ pub struct Index {
     pub services: Services,
     /// Which nodes count for which constraint.
     pub domains: DomainCache,
+    /// Devices, and which of them are taken.
+    pub(crate) devices: Inventory,
     censuses: Censuses,
     /// Pods that wait for room on a node, by its name.
     nominees: HashMap<Arc<str>, Vec<Arc<Demand>>>,
@@ -86,6 +89,7 @@ impl Index {
             }
         }
         std::mem::take(&mut self.freed).into_iter().for_each(|freed| news.push(freed));
+        self.devices.sync(view, &mut news);
         self.nodes.arrange();
         news
     }
@@ -146,7 +150,9 @@ impl Index {
     }
 
     fn rebuild(&mut self, view: &View, pending: &mut Pending, news: &mut AllNews) {
-        *self = Self { view: view.clone(), revision: self.revision, synced: true, ..Self::default() };
+        // They know of writes that no View shows, and catch up by themselves.
+        let devices = std::mem::take(&mut self.devices);
+        *self = Self { view: view.clone(), devices, revision: self.revision, synced: true, ..Self::default() };
         pending.forget_missing(|key| view.get(key).is_some());
         let mut unheard = AllNews::default();
         for resource in [&objects::NODES, &objects::SERVICES, &objects::PODS] {

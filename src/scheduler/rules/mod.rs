@@ -3,6 +3,7 @@
 //! A rule is asked once for each pod, and sees the whole cluster then; what it makes of that judges the nodes one by one.
 
 mod balanced_allocation;
+mod dynamic_resources;
 mod image_locality;
 mod node_affinity;
 mod node_ports;
@@ -167,6 +168,7 @@ pub fn all(told: &Arguments) -> Vec<Box<dyn Rule>> {
         Box::new(volume_zone::VolumeZone),
         Box::new(topology_spread::TopologySpread::with(told.spread.clone())),
         Box::new(pod_affinity::PodAffinity { weights: told.affinity }),
+        Box::new(dynamic_resources::DynamicResources),
         Box::new(balanced),
         Box::new(image_locality::ImageLocality),
     ]
