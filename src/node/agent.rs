@@ -244,6 +244,8 @@ impl Agent {
             }
         });
         tasks.spawn(tell_drivers(Arc::clone(&shared)));
+        let (devices, told) = (Arc::clone(&shared.volumes.drivers.devices), Arc::clone(&shared.outbox));
+        tasks.spawn(async move { devices.plugins.report(|drivers| told.device_drivers(drivers)).await });
         let (watch, leaving) = (Watch { shared: Arc::clone(&shared), tell: teller.clone() }, Arc::clone(&shared));
         tasks.spawn(async move {
             let mut again = Again::new();

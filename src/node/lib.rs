@@ -8,6 +8,7 @@
 
 mod agent;
 mod contain;
+mod devices;
 mod error;
 mod facts;
 mod images;

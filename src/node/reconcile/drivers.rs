@@ -32,7 +32,9 @@ impl Worker {
 
     /// Takes back what drivers have given to the pod. Its containers are gone.
     pub(super) async fn give_back(&self) -> Result<(), VolumeError> {
-        self.shared.volumes.drivers.give_back(&self.uid).await
+        let drivers = &self.shared.volumes.drivers;
+        let devices = drivers.devices.give_back(&self.uid).await.map_err(|error| VolumeError(error.0));
+        drivers.give_back(&self.uid).await.and(devices)
     }
 }
 

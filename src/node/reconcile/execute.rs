@@ -233,7 +233,8 @@ impl Worker {
         }
         let env = Arc::new(env);
         let bound = self.bind(pod, container, &env).await.map_err(|error| Unmade::Config(error.0))?;
-        let spec = container_spec(pod, container, attempt, image, &env, bound, &facts)?;
+        let mut spec = container_spec(pod, container, attempt, image, &env, bound, &facts)?;
+        self.add_devices(pod, container, &mut spec).await.map_err(Unmade::Busy)?;
         if attempt == 0 && spec.security.app_armor == Some(AppArmor::RuntimeDefault) && !self.shared.machine.app_armor {
             self.tell_event(pod, Some(&container.name), Message::no_app_armor());
         }

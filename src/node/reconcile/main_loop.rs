@@ -464,6 +464,7 @@ impl MainLoop {
             Err(error) => tracing::warn!(%error, "cannot list pods' interfaces"),
         }
         self.shared.volumes.drivers.tidy(|uid| self.workers.contains_key(uid));
+        self.shared.volumes.drivers.devices.tidy(|uid| self.workers.contains_key(uid));
         let orphan = |uid: &String| self.workers.get(uid).is_some_and(|handle| handle.wanted.borrow().orphan);
         let fenced = running.iter().filter(|pod| pod.spec.fenced).map(|pod| &pod.spec.uid);
         fenced.filter(|uid| orphan(uid)).cloned().collect()

@@ -2,6 +2,7 @@
 
 mod adopt;
 mod carrying;
+mod devices;
 mod drivers;
 mod ending;
 mod execute;

@@ -225,6 +225,7 @@ impl Worker {
             self.forget_images(&wanted.pod);
             self.want_volumes(&wanted.pod);
             self.tend_host_ports(&wanted, observed.as_ref());
+            self.end_devices(&wanted, observed.as_ref(), network_ready).await;
             let plan = self.plan(&wanted, observed.as_ref(), network_ready);
             if !plan.actions.is_empty() {
                 // A step that is said to be done and is not must not take the whole processor.

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raftsman_proto::v1::node_message::Message;
 use raftsman_proto::v1::{
-    DriversReport, EventReport, NodeMessage, NodeReport, PodAdmission, PodGone, PodMirror, PodReport, VolumeReport,
+    DeviceDriversReport, DriversReport, EventReport, NodeMessage, NodeReport, PodAdmission, PodGone, PodMirror,
+    PodReport, VolumeReport,
 };
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -24,6 +25,7 @@ enum Subject {
     Mirror,
     Volume,
     Drivers,
+    DeviceDrivers,
 }
 
 #[derive(Debug)]
@@ -97,6 +99,12 @@ impl Outbox {
     /// The drivers of volumes that the node has.
     pub fn drivers(&self, json: Bytes) {
         self.put(String::new(), Subject::Drivers, |sequence| Message::Drivers(DriversReport { json, sequence }));
+    }
+
+    /// The drivers of devices that the node has.
+    pub fn device_drivers(&self, drivers: Vec<String>) {
+        let report = |sequence| Message::DeviceDrivers(DeviceDriversReport { drivers, sequence });
+        self.put(String::new(), Subject::DeviceDrivers, report);
     }
 
     fn put(&self, uid: String, subject: Subject, make: impl FnOnce(u64) -> Message) {

@@ -114,6 +114,9 @@ impl Service {
             Up::Drivers(DriversReport { sequence, .. }) | Up::Volume(VolumeReport { sequence, .. }) => {
                 return Some(Down::Answer(Answer { sequence, error: String::new(), gone: false }));
             }
+            Up::DeviceDrivers(report) => {
+                return Some(Down::Answer(Answer { sequence: report.sequence, ..Answer::default() }));
+            }
             Up::Event(event) => (Heard::Event(event.reason, event.message), None),
         };
         let _ = self.heard.send(heard);

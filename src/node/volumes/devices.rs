@@ -31,7 +31,8 @@ pub fn devices(
             return Err(VolumeError(format!("volume {name:?} is no block device: mount it by volumeMounts")));
         }
         let device_id = found.rdev();
-        let numbers = BlockDevice { major: major(device_id), minor: minor(device_id), read_only: reads(name) };
+        let numbers =
+            BlockDevice { major: major(device_id), minor: minor(device_id), read_only: reads(name), character: false };
         Ok(BoundDevice { source: source.clone(), target: PathBuf::from(&device.device_path), numbers })
     };
     container.volume_devices.iter().flatten().map(device).collect()

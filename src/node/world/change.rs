@@ -17,13 +17,13 @@ pub enum Change {
     ConfigMap(Name),
     /// A service or one of its endpoint slices.
     Service(Name),
-    /// A claim, the volume that is bound to it, or how that is attached.
+    /// A claim of devices; or one of a volume, the volume that is bound to it, or how that is attached.
     Claim(Name),
     /// A released volume is to be scrubbed by a node, or was.
     Scrub(String),
     /// A volume is gone: this is what it was.
     VolumeGone(Box<PersistentVolume>),
-    /// A driver of volumes has come to this node or has gone, or what it needs is another thing now.
+    /// A driver of volumes or devices has come to this node or has gone, or what it needs is another thing now.
     Driver(String),
     /// A node.
     Node(String),

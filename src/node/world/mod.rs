@@ -16,8 +16,10 @@ use crate::plan::gather;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::node::v1::RuntimeClass;
+use k8s_openapi::api::resource::v1::ResourceClaim;
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use raftsman_api::backend::{Backend, SETTINGS};
+use raftsman_api::devices::CLAIMS as DEVICE_CLAIMS;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation, SILENT};
 use raftsman_api::volumes::SCRUBBED_BY;
@@ -45,6 +47,7 @@ pub struct World {
     slices_of: BTreeMap<Name, BTreeSet<String>>,
     nodes: BTreeMap<String, Arc<Node>>,
     claims: BTreeMap<Name, Arc<PersistentVolumeClaim>>,
+    device_claims: BTreeMap<Name, Arc<ResourceClaim>>,
     volumes: BTreeMap<String, Arc<PersistentVolume>>,
     drivers: BTreeMap<String, Arc<CSIDriver>>,
     attachments: BTreeMap<String, Arc<VolumeAttachment>>,
@@ -117,6 +120,10 @@ impl World {
             }
             "persistentvolumeclaims" => {
                 self.claims.insert(key.clone(), decode(json)?);
+                vec![Change::Claim(key)]
+            }
+            DEVICE_CLAIMS => {
+                self.device_claims.insert(key.clone(), decode(json)?);
                 vec![Change::Claim(key)]
             }
             "persistentvolumes" => {
@@ -196,6 +203,7 @@ impl World {
             "services" => self.services.remove(name).map(|_| Change::Service(key())).into_iter().collect(),
             "nodes" => self.nodes.remove(&name.1).map(|_| Change::Node(name.1.clone())).into_iter().collect(),
             "persistentvolumeclaims" => self.claims.remove(name).map(|_| Change::Claim(key())).into_iter().collect(),
+            DEVICE_CLAIMS => self.device_claims.remove(name).map(|_| Change::Claim(key())).into_iter().collect(),
             "persistentvolumes" => {
                 let gone = self.volumes.remove(&name.1);
                 gone.map(|volume| Change::VolumeGone(Box::new((*volume).clone()))).into_iter().collect()
@@ -309,6 +317,11 @@ impl World {
     /// A claim.
     pub fn claim(&self, namespace: &str, name: &str) -> Option<&Arc<PersistentVolumeClaim>> {
         self.claims.get(&(namespace.to_owned(), name.to_owned()))
+    }
+
+    /// A claim of devices.
+    pub fn device_claim(&self, namespace: &str, name: &str) -> Option<&Arc<ResourceClaim>> {
+        self.device_claims.get(&(namespace.to_owned(), name.to_owned()))
     }
 
     /// A volume.

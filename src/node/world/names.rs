@@ -32,7 +32,8 @@ pub fn api_objects(spec: &PodSpec) -> impl Iterator<Item = String> {
     let account = account.chain(token.then(|| "the token of a serviceaccount".to_owned()));
     let volumes = spec.volumes.iter().flatten().filter_map(|volume| volume.persistent_volume_claim.as_ref());
     let claims = volumes.map(|claim| format!("persistentvolumeclaim {:?}", claim.claim_name));
-    account.chain(secrets).chain(config_maps).chain(claims)
+    let devices = spec.resource_claims.iter().flatten().map(|claim| format!("resourceclaim {:?}", claim.name));
+    account.chain(secrets).chain(config_maps).chain(claims).chain(devices)
 }
 
 fn secrets(spec: &PodSpec) -> impl Iterator<Item = &str> {
@@ -74,7 +75,9 @@ fn config_maps(spec: &PodSpec) -> impl Iterator<Item = &str> {
 }
 
 fn claims(pod: &Pod) -> impl Iterator<Item = String> {
-    pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).filter_map(|volume| claim_of(pod, volume))
+    let devices = raftsman_api::devices::of_pod(pod).filter_map(|(_, source)| source.claim().map(str::to_owned));
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    volumes.filter_map(|volume| claim_of(pod, volume)).chain(devices)
 }
 
 /// The claim that a volume of a pod is: one of the pod's own for `ephemeral`.

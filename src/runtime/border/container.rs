@@ -59,6 +59,9 @@ pub struct BlockDevice {
     pub minor: u64,
     /// It is only read.
     pub read_only: bool,
+    /// It is a character device instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub character: bool,
 }
 
 /// One mount into a container.

@@ -293,9 +293,9 @@ fn resources(container: &ContainerSpec, oom_group: bool) -> Value {
         cpu["period"] = json!(limits.cpu_period.unwrap_or(100_000));
     }
     let mut devices = vec![json!({ "allow": privileged, "access": "rwm" })];
-    devices.extend(container.devices.iter().map(|BlockDevice { major, minor, read_only }| {
+    devices.extend(container.devices.iter().map(|BlockDevice { major, minor, read_only, character }| {
         let access = if *read_only { "rm" } else { "rwm" };
-        json!({ "allow": true, "type": "b", "major": major, "minor": minor, "access": access })
+        json!({ "allow": true, "type": if *character { "c" } else { "b" }, "major": major, "minor": minor, "access": access })
     }));
     let mut resources = json!({ "devices": devices });
     if cpu != json!({}) {

@@ -279,7 +279,7 @@ fn mounts_are_shared_as_they_are_asked_for() {
 
 #[test]
 fn a_block_device_may_be_used_and_no_other_one() {
-    let device = BlockDevice { major: 7, minor: 3, read_only: true };
+    let device = BlockDevice { major: 7, minor: 3, read_only: true, character: false };
     let spec = planned(|_, container, _| container.devices.push(device)).unwrap();
     let expected = json!([
         { "allow": false, "access": "rwm" }, { "allow": true, "type": "b", "major": 7, "minor": 3, "access": "rm" },

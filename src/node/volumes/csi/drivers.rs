@@ -3,6 +3,7 @@
 use super::driver::Driver;
 use super::record::Records;
 use super::volume::{CsiVolume, Texts};
+use crate::devices::Devices;
 use crate::volumes::VolumeError;
 use crate::volumes::kubelet::KubeletDir;
 use k8s_openapi::api::storage::v1::{CSINode, CSINodeDriver, CSINodeSpec, VolumeNodeResources};
@@ -18,6 +19,8 @@ const FIRST_LOOK: Duration = Duration::from_secs(20);
 /// The drivers that have registered, and what they are asked for.
 pub struct Drivers {
     pub(super) kubelet: KubeletDir,
+    /// Drivers of devices register at the same place.
+    pub(crate) devices: Arc<Devices>,
     pub(super) records: Records,
     known: RwLock<BTreeMap<String, Arc<Driver>>>,
     /// Every socket was looked at once.
@@ -34,6 +37,7 @@ impl Drivers {
     /// None yet.
     pub fn new(kubelet: KubeletDir) -> Self {
         Self {
+            devices: Arc::new(Devices::new(kubelet.root())),
             records: Records::new(kubelet.clone()),
             kubelet,
             known: RwLock::default(),

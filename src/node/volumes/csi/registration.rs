@@ -3,6 +3,7 @@
 use super::driver::{Driver, channel};
 use super::drivers::Drivers;
 use crate::contain::caught;
+use crate::devices::PLUGIN_TYPE;
 use crate::plan::retry_delay;
 use crate::volumes::VolumeError;
 use raftsman_proto::registration::registration_client::RegistrationClient;
@@ -24,12 +25,21 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// A socket: another one at the same path is another registration.
 type Socket = (PathBuf, u64, i64);
 
+/// Who has registered.
+enum Plugin {
+    Volumes(Driver),
+    /// Its name.
+    Devices(String),
+}
+
 /// What has become of a socket.
 enum Held {
     /// It is being asked.
     Asked,
     /// A driver of this name is behind it.
     Driver(String),
+    /// A driver of devices is.
+    Devices,
     /// It did not answer, so many times: it is asked again then.
     Silent(u32, Instant),
 }
@@ -60,6 +70,7 @@ impl Drivers {
             let (there, now) = (sockets(&dir), Instant::now());
             let gone: Vec<Socket> = held.keys().filter(|socket| !there.contains(socket)).cloned().collect();
             for socket in gone {
+                self.devices.plugins.forget(&socket.0);
                 let driver = match held.remove(&socket) {
                     Some(Held::Driver(name)) => name,
                     _ => continue,
@@ -102,7 +113,11 @@ impl Drivers {
                         continue;
                     }
                     let state = match answer {
-                        Ok(driver) => {
+                        Ok(Plugin::Devices(name)) => {
+                            tell(&name);
+                            Held::Devices
+                        }
+                        Ok(Plugin::Volumes(driver)) => {
                             let name = driver.name.clone();
                             tracing::info!(driver = name, node = driver.node_id, "a driver of volumes has registered");
                             self.add(driver);
@@ -123,21 +138,24 @@ impl Drivers {
     }
 
     /// Who is behind a socket, told that it is known now; `first`: it was not asked before.
-    async fn ask(&self, socket: &Path, first: bool) -> Result<Driver, VolumeError> {
+    async fn ask(&self, socket: &Path, first: bool) -> Result<Plugin, VolumeError> {
         let mut registrar = RegistrationClient::new(channel(socket)?);
         let slow = |_| VolumeError(format!("it has not answered within {PATIENCE:?}"));
         let refused = |status: tonic::Status| VolumeError(status.message().to_owned());
         let info = timeout(PATIENCE, registrar.get_info(InfoRequest {})).await.map_err(slow)?;
         let info = info.map_err(refused)?.into_inner();
         let known = info.supported_versions.iter().any(|version| version.trim_start_matches('v').starts_with("1."));
-        let driver = if info.r#type != "CSIPlugin" {
+        let endpoint = if info.endpoint.is_empty() { socket.to_owned() } else { PathBuf::from(&info.endpoint) };
+        let driver = if info.r#type == PLUGIN_TYPE {
+            let registered = self.devices.plugins.register(socket, &info, channel(&self.kubelet.here(&endpoint))?);
+            registered.map(|()| Plugin::Devices(info.name.clone())).map_err(|error| VolumeError(error.0))
+        } else if info.r#type != "CSIPlugin" {
             Err(VolumeError(format!("plugins of type {:?} are not supported by this node", info.r#type)))
         } else if !known {
             let versions = &info.supported_versions;
             Err(VolumeError(format!("driver {:?} speaks CSI {versions:?}: this node speaks version 1", info.name)))
         } else {
-            let endpoint = if info.endpoint.is_empty() { socket.to_owned() } else { PathBuf::from(&info.endpoint) };
-            Driver::connect(&info.name, &self.kubelet.here(&endpoint)).await
+            Driver::connect(&info.name, &self.kubelet.here(&endpoint)).await.map(Plugin::Volumes)
         };
         let error = driver.as_ref().err().map(ToString::to_string).unwrap_or_default();
         if !error.is_empty() && first {
