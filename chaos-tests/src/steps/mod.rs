@@ -1,6 +1,7 @@
 //! The steps, in order. Each begins where the last ended, and leaves nothing behind but what the next needs.
 
 mod accounts;
+mod autoscaling;
 mod backends;
 mod backup;
 mod bad_input;
@@ -12,6 +13,8 @@ mod control;
 mod counting;
 mod csi;
 mod dashboard;
+mod device_driver;
+mod devices;
 mod diary;
 mod expired;
 mod extending;
@@ -128,6 +131,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("statefulset: names, order, updates", stateful_set::life),
         ("storage: claims, volumes, directories", storage::claims),
         ("storage: a driver's volumes, attached, larger, as devices", csi::volumes),
+        ("devices: two cards, three pods, and a driver", devices::claims),
         ("job: completions, indexes, limits, policies", job::life),
         ("network: services, DNS, hairpin, node ports", network::services),
         ("network: policies hold back whom they do not name", isolation::policies),
@@ -139,6 +143,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("api: the sample API-Sla, kept by a controller in a pod", promises::kept),
         ("api: webhooks change and refuse", extending::webhooks),
         ("api: a group that another server serves", extending::groups),
+        ("autoscaling: by what an adapter of metrics says", autoscaling::by_metrics),
         ("api: a pod's token may what its role says", accounts::tokens),
         ("api: fifty clients at once and one quota", quota::exact),
         ("cli: our own verbs", cli::verbs),
