@@ -286,6 +286,15 @@ pub struct JobEnd {
     pub ran: BTreeMap<u32, Vec<Line>>,
 }
 
+/// A time of a CronJob that runs every minute.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Minute {
+    /// When it began.
+    pub at: Duration,
+    /// A Job was made for it.
+    pub has_job: bool,
+}
+
 /// Something new that was asked for when a leader was hit: a ReplicaSet of one pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Beat {
@@ -367,6 +376,10 @@ pub struct Record {
     pub knocks: Vec<Knock>,
     /// Jobs.
     pub jobs: Vec<JobEnd>,
+    /// The CronJob's times.
+    pub minutes: Vec<Minute>,
+    /// How many ready pods of the DaemonSet each node has at the end.
+    pub daemons: BTreeMap<String, usize>,
     /// New things asked for when leaders were hit.
     pub beats: Vec<Beat>,
     /// Commands that go on.

@@ -1,6 +1,7 @@
 //! What must be true of a run on real processes, one file each. Pure: a record goes in, a verdict comes out.
 
 mod completeness;
+mod daemons;
 mod deployment;
 mod excused;
 mod faults;
@@ -11,6 +12,7 @@ mod guarded;
 mod identities;
 mod jobs;
 mod kept;
+mod minutes;
 mod once;
 mod ranks;
 mod recovery;
@@ -38,13 +40,15 @@ pub trait Verdict: Sync {
 /// All of them, judged.
 pub fn judge(record: &Record) -> Vec<Judged> {
     let mut all = shared::judge(record);
-    let own: [&dyn Verdict; 21] = [
+    let own: [&dyn Verdict; 23] = [
         &watched::Watched,
         &followed::OnAndOn,
         &identities::Identities,
         &given_away::GivenAway,
         &kept::Kept,
         &jobs::Jobs,
+        &minutes::Minutes,
+        &daemons::Daemons,
         &deployment::Deployment,
         &undisturbed::Undisturbed,
         &guarded::Guarded,

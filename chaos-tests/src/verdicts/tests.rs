@@ -139,6 +139,8 @@ fn good() -> Record {
         ]
         .into(),
         jobs: vec![job(), plain_job()],
+        minutes: vec![Minute { at: s(2.0), has_job: true }],
+        daemons: [("n1".to_owned(), 1)].into(),
         tied: ["owner-0".to_owned()].into(),
         pods: vec![
             pod(0.0, "a", true),
@@ -209,6 +211,21 @@ fn lost(record: &mut Record, through: &str, stream: Stream, times: u32) {
     }
 }
 
+fn daemon(at: f64, name: &str) -> PodChange {
+    PodChange { app: "daemon".to_owned(), ..pod(at, name, true) }
+}
+
+#[test]
+fn a_daemon_may_follow_one_that_ended_and_a_minute_be_lost_without_a_majority() {
+    let mut record = good();
+    record.pods.extend([daemon(1.0, "d1"), PodChange { ended: true, ..daemon(2.0, "d1") }, daemon(3.0, "d2")]);
+    record.minutes[0].has_job = false;
+    record.spans.extend(["m2", "m3"].map(|master| fault("kill", master, 1.0, 70.0)));
+    assert!(!broken(&record).iter().any(|name| [DAEMONS, MINUTES].contains(&name.as_str())), "{:?}", judge(&record));
+}
+
+const DAEMONS: &str = "every node has one daemon, and never two";
+const MINUTES: &str = "a cron job misses no time";
 const KEPT: &str = "a volume keeps what its member has written";
 const ONCE: &str = "a pod that is asked for when a leader is hit is made once";
 const ADDRESS: &str =
@@ -230,7 +247,7 @@ fn a_good_record_breaks_nothing() {
 #[test]
 fn each_verdict_finds_what_breaks_it() {
     type Break = fn(&mut Record);
-    let cases: [(&str, Break); 43] = [
+    let cases: [(&str, Break); 47] = [
         ("one leader per term", |r| r.events.push(event(Seen::Leading { member: 2, term: 1 }))),
         ("operations on a key are linearizable", |r| {
             r.events.push(operation(3.0, Action::Read { found: Some(10) }));
@@ -252,6 +269,13 @@ fn each_verdict_finds_what_breaks_it() {
         }),
         ("no two pods of one name run at once", |r| {
             r.diaries.get_mut("member-0").unwrap().push(line(3.5, "a"));
+        }),
+        (DAEMONS, |r| r.pods.extend([daemon(1.0, "d1"), daemon(2.0, "d2")])),
+        (DAEMONS, |r| r.daemons.extend([("n2".to_owned(), 0)])),
+        (MINUTES, |r| r.minutes[0].has_job = false),
+        (MINUTES, |r| {
+            r.minutes[0].has_job = false;
+            r.spans.push(fault("kill", "m2", 1.0, 70.0));
         }),
         (JOBS, |r| r.jobs[0].succeeded = 3),
         (JOBS, |r| r.jobs[0].ran.clear()),

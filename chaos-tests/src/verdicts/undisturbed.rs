@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Applications that nobody but a fault changes.
-const STEADY: [&str; 5] = ["web", "member", "owner", "ask", "teller"];
+const STEADY: [&str; 6] = ["web", "daemon", "member", "owner", "ask", "teller"];
 /// A container that ended again and again is restarted later and later.
 const BACK_OFF: Duration = Duration::from_secs(120);
 

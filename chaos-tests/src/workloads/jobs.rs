@@ -30,64 +30,62 @@ fn indexed(number: u64) -> bool {
     number.is_multiple_of(2)
 }
 
-fn manifest(name: &str, dir: &str, indexed: bool) -> Value {
-    let script = format!(
-        "life=$(cat /proc/sys/kernel/random/uuid); sleep 1; read up rest < /proc/uptime; \
-         echo \"$up $NODE $life ${{JOB_COMPLETION_INDEX:-0}}\" >> /diary/{name}"
-    );
+/// Of a Job whose runs write into the file of its name.
+pub(super) fn spec(diary: &Diary, completions: u32, indexed: bool) -> Value {
+    let script = "life=$(cat /proc/sys/kernel/random/uuid); sleep 1; read up rest < /proc/uptime; \
+                  echo \"$up $NODE $life ${JOB_COMPLETION_INDEX:-0}\" >> /diary/$JOB";
     let mode = if indexed { "Indexed" } else { "NonIndexed" };
+    let variable = |name: &str, field: &str| json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": field}}});
     json!({
-        "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name, "namespace": NAMESPACE},
-        "spec": {
-            "completions": COMPLETIONS, "parallelism": 2, "completionMode": mode, "backoffLimit": 100,
-            "template": {"spec": {
-                "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
-                "volumes": [{"name": "diary", "hostPath": {"path": dir}}],
-                "containers": [{
-                    "name": "c", "image": BUSYBOX, "command": ["sh", "-c", script],
-                    "env": [{"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}],
-                    "volumeMounts": [{"name": "diary", "mountPath": "/diary"}],
-                }],
-            }},
-        },
+        "completions": completions, "parallelism": 2, "completionMode": mode, "backoffLimit": 100,
+        "template": {"spec": {
+            "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
+            "volumes": [{"name": "diary", "hostPath": {"path": diary.dir()}}],
+            "containers": [{
+                "name": "c", "image": BUSYBOX, "command": ["sh", "-c", script],
+                "env": [variable("NODE", "spec.nodeName"), variable("JOB", "metadata.labels['job-name']")],
+                "volumeMounts": [{"name": "diary", "mountPath": "/diary"}],
+            }],
+        }},
     })
 }
 
-fn complete(job: &Value) -> bool {
+pub(super) fn complete(job: &Value) -> bool {
     let conditions = job["status"]["conditions"].as_array().into_iter().flatten();
     conditions.into_iter().any(|condition| condition["type"] == "Complete" && condition["status"] == "True")
 }
 
-impl Jobs {
-    fn end(&self, name: &str, job: &Value, c: &Context) -> JobEnd {
-        let status = &job["status"];
-        let lines = self.0.read(c.uptime()).remove(name).unwrap_or_default();
-        let mut ran: BTreeMap<u32, Vec<Line>> = BTreeMap::new();
-        for line in lines {
-            if let Ok(index) = line.word.trim().parse() {
-                ran.entry(index).or_default().push(line);
-            }
-        }
-        JobEnd {
-            name: name.to_owned(),
-            completions: COMPLETIONS,
-            indexed: job["spec"]["completionMode"] == "Indexed",
-            complete: complete(job),
-            succeeded: status["succeeded"].as_u64().unwrap_or(0) as u32,
-            indexes: status["completedIndexes"].as_str().unwrap_or_default().to_owned(),
-            uncounted: status["uncountedTerminatedPods"].as_object().is_some_and(|pods| !pods.is_empty()),
-            ran,
+/// What a Job says of itself, and what its runs have written.
+pub(super) fn end(diary: &Diary, name: &str, job: &Value, c: &Context) -> JobEnd {
+    let status = &job["status"];
+    let lines = diary.read(c.uptime()).remove(name).unwrap_or_default();
+    let mut ran: BTreeMap<u32, Vec<Line>> = BTreeMap::new();
+    for line in lines {
+        if let Ok(index) = line.word.trim().parse() {
+            ran.entry(index).or_default().push(line);
         }
     }
+    JobEnd {
+        name: name.to_owned(),
+        completions: job["spec"]["completions"].as_u64().map_or(COMPLETIONS, |count| count as u32),
+        indexed: job["spec"]["completionMode"] == "Indexed",
+        complete: complete(job),
+        succeeded: status["succeeded"].as_u64().unwrap_or(0) as u32,
+        indexes: status["completedIndexes"].as_str().unwrap_or_default().to_owned(),
+        uncounted: status["uncountedTerminatedPods"].as_object().is_some_and(|pods| !pods.is_empty()),
+        ran,
+    }
+}
 
+impl Jobs {
     /// Looks at those that are open; what is complete is written down and removed.
     async fn look(&self, c: &Context, open: &mut Vec<String>, at: usize) {
         for name in std::mem::take(open) {
             let path = format!("{}/{name}", all());
             match c.api.get(at, &path).await {
                 Ok(job) if complete(&job) => {
-                    let end = self.end(&name, &job, c);
-                    c.record.lock().jobs.push(end);
+                    let ended = end(&self.0, &name, &job, c);
+                    c.record.lock().jobs.push(ended);
                     let options = json!({"propagationPolicy": "Background"});
                     // One that stays for lack of an answer does no harm.
                     let _ = c.api.ask(at, Method::DELETE, &path, Some(&options)).await;
@@ -109,7 +107,6 @@ impl Workload for Jobs {
     }
 
     async fn run(&self, c: &Context) -> Result<()> {
-        let dir = self.0.dir().display().to_string();
         let (mut open, mut made, mut at) = (Vec::new(), 0, 0);
         while !c.over() {
             at = (at + 1) % c.api.names().len().max(1);
@@ -117,7 +114,8 @@ impl Workload for Jobs {
             if open.len() < AT_ONCE {
                 let name = format!("job-{made}");
                 // One that was made by a question without an answer is there the next time.
-                let job = manifest(&name, &dir, indexed(made));
+                let spec = spec(&self.0, COMPLETIONS, indexed(made));
+                let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec});
                 if let Answer::Said(201 | 409, _) = c.api.ask(at, Method::POST, &all(), Some(&job)).await {
                     made += 1;
                     open.push(name);
@@ -131,17 +129,17 @@ impl Workload for Jobs {
 
     async fn finish(&self, c: &Context) -> Result<()> {
         let mut open = c.left();
-        let end = c.now() + PATIENCE;
+        let until = c.now() + PATIENCE;
         let mut at = 0;
-        while !open.is_empty() && c.now() < end {
+        while !open.is_empty() && c.now() < until {
             at = (at + 1) % c.api.names().len().max(1);
             self.look(c, &mut open, at).await;
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
         for name in open {
             let job = c.api.get(at, &format!("{}/{name}", all())).await.unwrap_or_default();
-            let end = self.end(&name, &job, c);
-            c.record.lock().jobs.push(end);
+            let ended = end(&self.0, &name, &job, c);
+            c.record.lock().jobs.push(ended);
         }
         Ok(())
     }

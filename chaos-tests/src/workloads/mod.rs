@@ -1,6 +1,8 @@
 //! What goes on in the cluster while things happen to it, one file each.
 
 mod beats;
+mod cron_job;
+mod daemon_set;
 mod deployment;
 mod diary;
 mod follow;
@@ -74,6 +76,8 @@ pub fn all(diary: &Diary) -> Vec<Arc<dyn Workload>> {
         Arc::new(stateful_set::StatefulSet::members(diary)),
         Arc::new(stateful_set::StatefulSet::owners(diary)),
         Arc::new(jobs::Jobs(diary.clone())),
+        Arc::new(cron_job::CronJob::new(diary)),
+        Arc::new(daemon_set::DaemonSet),
         Arc::new(vip::Vip),
         Arc::new(person::KUBECTL),
         Arc::new(person::CLI),

@@ -13,7 +13,7 @@ const SILENCE: Duration = Duration::from_secs(4);
 /// See the module.
 pub(super) struct Pods;
 
-fn change(pod: &Value, gone: bool, at: Duration) -> Option<PodChange> {
+pub(super) fn change(pod: &Value, gone: bool, at: Duration) -> Option<PodChange> {
     let metadata = &pod["metadata"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();

@@ -1,0 +1,73 @@
+//! A DaemonSet: the watch of pods tells how many each node had, and at the end each must have one that is ready.
+
+use super::{Context, NAMESPACE, Workload};
+use crate::steps::BUSYBOX;
+use anyhow::Result;
+use async_trait::async_trait;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Once everything is healed.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// See the module.
+pub(super) struct DaemonSet;
+
+fn manifest() -> String {
+    format!(
+        r#"
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {{name: daemon}}
+spec:
+  selector: {{matchLabels: {{app: daemon}}}}
+  template:
+    metadata: {{labels: {{app: daemon}}}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{{name: c, image: {BUSYBOX}, command: [sleep, "1000000"]}}]
+"#
+    )
+}
+
+/// How many ready ones each node has.
+async fn counted(c: &Context) -> Result<BTreeMap<String, usize>> {
+    let nodes = c.any("/api/v1/nodes").await?;
+    let pods = c.any(&format!("/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app%3Ddaemon")).await?;
+    let count = |node: &Value| {
+        let name = node["metadata"]["name"].as_str().unwrap_or_default();
+        let pods = pods["items"].as_array().into_iter().flatten();
+        let pods = pods.filter_map(|pod| super::pods::change(pod, false, Duration::ZERO));
+        (name.to_owned(), pods.filter(|pod| pod.node == name && pod.ready && !pod.deleting).count())
+    };
+    Ok(nodes["items"].as_array().into_iter().flatten().map(count).collect())
+}
+
+#[async_trait]
+impl Workload for DaemonSet {
+    fn name(&self) -> &'static str {
+        "daemon set"
+    }
+
+    async fn prepare(&self, c: &Context) -> Result<()> {
+        c.apply(manifest()).await?;
+        c.kubectl("rollout status daemonset/daemon --timeout=120s --request-timeout=0").await.map(drop)
+    }
+
+    async fn run(&self, _: &Context) -> Result<()> {
+        Ok(())
+    }
+
+    async fn finish(&self, c: &Context) -> Result<()> {
+        let end = c.now() + PATIENCE;
+        loop {
+            let daemons = counted(c).await?;
+            if daemons.values().all(|count| *count == 1) || c.now() >= end {
+                c.record.lock().daemons = daemons;
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_millis(300)).await;
+        }
+    }
+}
