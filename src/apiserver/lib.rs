@@ -11,6 +11,7 @@ mod audit;
 pub mod auth;
 mod backup;
 mod bootstrap;
+mod cbor;
 mod config;
 mod fairness;
 mod http;

@@ -1,6 +1,6 @@
 //! Bodies of requests and answers, as events hold them.
 
-use crate::protobuf;
+use crate::{cbor, protobuf};
 use flate2::read::GzDecoder;
 use raftsman_api::value::{At, list_mut, remove};
 use serde_json::Value;
@@ -21,6 +21,9 @@ pub(super) fn read(body: &[u8], content_type: &str, packed: bool) -> Option<Valu
     let kind = content_type.split(';').next().unwrap_or_default().trim();
     if kind == protobuf::CONTENT_TYPE {
         return protobuf::decode(body).ok();
+    }
+    if kind.ends_with("cbor") {
+        return cbor::decode(body).ok();
     }
     let value: Value =
         if kind.ends_with("yaml") { serde_yaml::from_slice(body).ok()? } else { serde_json::from_slice(body).ok()? };
@@ -52,6 +55,7 @@ mod tests {
         assert_eq!(read(text.as_bytes(), "", false), Some(object.clone()));
         let yaml = b"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
         assert_eq!(read(yaml, "application/apply-patch+yaml", false), Some(object.clone()));
+        assert_eq!(read(&cbor::body(text.as_bytes()), "application/apply-patch+cbor", false), Some(object.clone()));
         let packed = protobuf::body(text.as_bytes()).unwrap_or_default();
         let found = read(&packed, protobuf::CONTENT_TYPE, false).unwrap_or_default();
         assert_eq!(found.text("metadata.name"), "a");

@@ -1,8 +1,8 @@
 //! Answers: whole values in the client's form, and errors.
 
 use super::body::{Body, whole};
-use super::negotiate::Format;
-use crate::protobuf;
+use super::negotiate::{Encoding, Format};
+use crate::{cbor, protobuf};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -37,18 +37,28 @@ pub(crate) fn json(status: u16, value: &Value) -> Answer {
     bytes(status, "application/json", value.to_string())
 }
 
+/// JSON text in a binary encoding, with the content type; `None` for other encodings, and if its kind has no protobuf.
+fn binary(encoding: Encoding, json: &[u8]) -> Option<(&'static str, Bytes)> {
+    match encoding {
+        Encoding::Protobuf => Some((protobuf::CONTENT_TYPE, protobuf::body(json)?)),
+        Encoding::Cbor => Some((cbor::CONTENT_TYPE, cbor::body(json))),
+        Encoding::Json | Encoding::Yaml => None,
+    }
+}
+
 /// JSON text in the client's form.
 pub(crate) fn text(status: u16, format: Format, pretty: bool, json: Bytes) -> Answer {
-    if let Some(body) = format.protobuf.then(|| protobuf::body(&json)).flatten() {
-        return compressed(bytes(status, protobuf::CONTENT_TYPE, body.clone()), format, body);
+    if let Some((content_type, body)) = binary(format.encoding, &json) {
+        return compressed(bytes(status, content_type, body.clone()), format, body);
     }
-    if !format.yaml && !pretty {
+    let yaml = format.encoding == Encoding::Yaml;
+    if !yaml && !pretty {
         return compressed(bytes(status, "application/json", json.clone()), format, json);
     }
     let Ok(value) = serde_json::from_slice::<Value>(&json) else {
         return refusal(&Status::internal("the answer is no JSON"));
     };
-    let (kind, text) = if format.yaml {
+    let (kind, text) = if yaml {
         ("application/yaml", serde_yaml::to_string(&value).unwrap_or_default())
     } else {
         ("application/json", serde_json::to_string_pretty(&value).unwrap_or_default())
@@ -79,13 +89,13 @@ pub(super) fn compressed(answer: Answer, format: Format, body: Bytes) -> Answer 
 #[derive(Clone)]
 struct Refusal(Bytes);
 
-/// An error in protobuf; any other answer as it is.
-pub(super) fn refusal_in_protobuf(mut answer: Answer) -> Answer {
+/// An error in a binary encoding; any other answer as it is.
+pub(super) fn refusal_in(encoding: Encoding, mut answer: Answer) -> Answer {
     if let Some(Refusal(json)) = answer.extensions_mut().remove()
-        && let Some(body) = protobuf::body(&json)
+        && let Some((content_type, body)) = binary(encoding, &json)
     {
         *answer.body_mut() = whole(body);
-        answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(protobuf::CONTENT_TYPE));
+        answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     }
     answer
 }

@@ -5,7 +5,7 @@ use super::body::whole;
 use super::drain::lend;
 use super::feeds::Feeds;
 use super::metrics::Metrics;
-use super::negotiate::{accepted, prefers_protobuf, without_tables};
+use super::negotiate::{accepted, preferred_binary, without_tables};
 use super::operations::{self, Operations};
 use super::path::{Path, parse};
 use super::{Params, backup, browser, dashboard, discovery, health, openapi, resources, store_status, version};
@@ -105,7 +105,7 @@ impl Front {
         let who = self.api.access.sender(self.api.store.view(), &who, &parts.headers, parts.uri.path()).await;
         let record = self.api.config.audit.as_ref().and_then(|audit| audit.begin(&parts, &who));
         let known = who.as_ref().is_ok_and(|user| !user.is_anonymous());
-        let protobuf = prefers_protobuf(&parts.headers);
+        let binary = preferred_binary(&parts.headers);
         let (lent, rest) = lend(&parts.headers, body);
         let (method, uri) = (parts.method.clone(), parts.uri.clone());
         let answering = self.answer(Request::from_parts(parts, lent), who);
@@ -114,8 +114,8 @@ impl Front {
         if let Some(record) = record {
             record.answered(&mut answer);
         }
-        if protobuf {
-            answer = answer::refusal_in_protobuf(answer);
+        if let Some(encoding) = binary {
+            answer = answer::refusal_in(encoding, answer);
         }
         let front = self.clone();
         answer.body_mut().on_panic(move |panic| front.panicked(&method, &uri, panic));

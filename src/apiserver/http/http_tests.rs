@@ -62,7 +62,7 @@ async fn tables_metadata_and_yaml() {
     );
     let yaml = c.send("GET", &format!("{path}/a"), &[("accept", "application/yaml")], "").await;
     assert!(String::from_utf8_lossy(&yaml.body).contains("kind: ConfigMap\n"));
-    let none = c.send("GET", path, &[("accept", "application/cbor")], "").await;
+    let none = c.send("GET", path, &[("accept", "application/xml")], "").await;
     assert_eq!(none.code, 406);
     let made = c.send("POST", path, &[("content-type", "application/yaml")], "metadata:\n  name: b\n").await;
     assert_eq!(made.code, 201);

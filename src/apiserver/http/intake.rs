@@ -1,8 +1,8 @@
 //! Bodies of requests.
 
 use crate::audit;
-use crate::protobuf;
 use crate::write::WriteOptions;
+use crate::{cbor, protobuf};
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
@@ -62,7 +62,7 @@ pub(super) fn content_type(headers: &HeaderMap) -> String {
     }
 }
 
-/// An object in JSON or YAML; duplicate fields go into the options, to be judged with the unknown ones.
+/// An object in any encoding; duplicate fields go into the options, to be judged with the unknown ones.
 ///
 /// # Errors
 /// 400 for what cannot be read (with line and column), 415 for other types.
@@ -70,13 +70,14 @@ pub(super) fn object(headers: &HeaderMap, body: &[u8], options: &mut WriteOption
     match content_type(headers).as_str() {
         "application/json" => json(body, options),
         "application/yaml" => yaml(body, options),
+        cbor::CONTENT_TYPE => cbor(body),
         protobuf::CONTENT_TYPE => protobuf::decode(body)
             .map_err(|error| Status::bad_request(format!("the request's body is no Kubernetes protobuf: {error}"))),
         other => Err(Status::new(
             415,
             "UnsupportedMediaType",
             format!(
-                "the body of the request was in an unknown format ({other}) - accepted media types include: application/json, application/yaml, application/vnd.kubernetes.protobuf"
+                "the body of the request was in an unknown format ({other}) - accepted media types include: application/json, application/yaml, application/vnd.kubernetes.protobuf, application/cbor"
             ),
         )),
     }
@@ -93,6 +94,14 @@ pub(super) fn json(body: &[u8], options: &mut WriteOptions) -> Result<Value, Sta
     let (value, duplicates) = strict::parse_json(body).map_err(|cause| Status::bad_request(cause.message))?;
     note(options, &duplicates);
     Ok(value)
+}
+
+/// CBOR, in which no field may stand twice.
+///
+/// # Errors
+/// 400 with the byte.
+pub(super) fn cbor(body: &[u8]) -> Result<Value, Status> {
+    cbor::decode(body).map_err(|error| Status::bad_request(format!("the request's CBOR cannot be read: {error}")))
 }
 
 fn note(options: &mut WriteOptions, duplicates: &[String]) {

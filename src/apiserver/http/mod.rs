@@ -45,6 +45,8 @@ pub use tls::TlsPems;
 #[cfg(test)]
 mod audit_tests;
 #[cfg(test)]
+mod cbor_tests;
+#[cfg(test)]
 mod client;
 #[cfg(test)]
 mod custom_tests;

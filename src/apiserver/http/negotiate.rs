@@ -1,8 +1,8 @@
 //! The form of the answer, by the header `Accept`.
 
-use crate::protobuf;
+use crate::{cbor, protobuf};
+use http::HeaderMap;
 use http::header::{ACCEPT, ACCEPT_ENCODING};
-use http::{HeaderMap, HeaderValue};
 use raftsman_api::status::Status;
 
 /// What of an object is wanted.
@@ -17,13 +17,28 @@ pub(crate) enum Shape {
     Metadata,
 }
 
+/// How an answer is written.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    #[default]
+    Json,
+    Yaml,
+    /// Where the object's kind has it; others are JSON.
+    Protobuf,
+    Cbor,
+}
+
+impl Encoding {
+    pub(crate) fn is_binary(self) -> bool {
+        matches!(self, Self::Protobuf | Self::Cbor)
+    }
+}
+
 /// The form of an answer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Format {
-    /// YAML rather than JSON.
-    pub yaml: bool,
-    /// Protobuf rather than JSON, where the object's kind has it.
-    pub protobuf: bool,
+    /// How it is written.
+    pub encoding: Encoding,
     /// What of the object.
     pub shape: Shape,
     /// gzip may be used.
@@ -92,17 +107,18 @@ pub(crate) fn without_tables(headers: &HeaderMap) -> Result<Format, Status> {
 /// # Errors
 /// 406 when none of what the client takes is offered.
 pub(crate) fn without_protobuf(headers: &HeaderMap) -> Result<Format, Status> {
-    formats(headers).find(|format| !format.protobuf).ok_or_else(not_acceptable)
+    formats(headers).find(|format| format.encoding != Encoding::Protobuf).ok_or_else(not_acceptable)
 }
 
-/// The client likes protobuf best.
-pub(super) fn prefers_protobuf(headers: &HeaderMap) -> bool {
-    let named = |value: &HeaderValue| value.to_str().is_ok_and(|text| text.contains(protobuf::CONTENT_TYPE));
-    headers.get_all(ACCEPT).iter().any(named) && format(headers).is_ok_and(|format| format.protobuf)
+/// Protobuf or CBOR, if the client likes one of them best.
+pub(super) fn preferred_binary(headers: &HeaderMap) -> Option<Encoding> {
+    let names_one = |text: &str| text.contains(protobuf::CONTENT_TYPE) || text.contains(cbor::CONTENT_TYPE);
+    let named = headers.get_all(ACCEPT).iter().any(|value| value.to_str().is_ok_and(names_one));
+    named.then(|| formats(headers).next())?.map(|format| format.encoding).filter(|encoding| encoding.is_binary())
 }
 
 fn not_acceptable() -> Status {
-    let message = "only the following media types are accepted: application/json, application/yaml, application/vnd.kubernetes.protobuf";
+    let message = "only the following media types are accepted: application/json, application/yaml, application/vnd.kubernetes.protobuf, application/cbor";
     Status::new(406, "NotAcceptable", message)
 }
 
@@ -115,21 +131,22 @@ fn formats(headers: &HeaderMap) -> impl Iterator<Item = Format> {
         .flat_map(|value| value.split(','))
         .any(|coding| coding.trim().split(';').next() == Some("gzip"));
     accepted(headers).into_iter().filter_map(move |media| {
-        let (yaml, protobuf) = match media.kind.as_str() {
-            "*/*" | "application/*" | "application/json" => (false, false),
-            "application/yaml" => (true, false),
-            protobuf::CONTENT_TYPE => (false, true),
+        let encoding = match media.kind.as_str() {
+            "*/*" | "application/*" | "application/json" => Encoding::Json,
+            "application/yaml" => Encoding::Yaml,
+            protobuf::CONTENT_TYPE => Encoding::Protobuf,
+            cbor::CONTENT_TYPE => Encoding::Cbor,
             _ => return None,
         };
         let known = media.param("g") == "meta.k8s.io" && media.param("v") == "v1";
         let shape = match media.param("as") {
             "" => Shape::Object,
-            // A table has no protobuf, for Kubernetes either.
-            "Table" if known && !protobuf => Shape::Table,
+            // A table is only text, for Kubernetes either.
+            "Table" if known && !encoding.is_binary() => Shape::Table,
             "PartialObjectMetadata" | "PartialObjectMetadataList" if known => Shape::Metadata,
             _ => return None,
         };
-        Some(Format { yaml, protobuf, shape, gzip })
+        Some(Format { encoding, shape, gzip })
     })
 }
 
@@ -137,6 +154,7 @@ fn formats(headers: &HeaderMap) -> impl Iterator<Item = Format> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use http::HeaderValue;
 
     fn of(accept: &str) -> Result<Format, Status> {
         let mut headers = HeaderMap::new();
@@ -150,13 +168,13 @@ mod tests {
         assert_eq!(table.shape, Shape::Table);
         // An unknown version of the table falls back to the object.
         assert_eq!(of("application/json;as=Table;v=v9;g=meta.k8s.io,application/json").unwrap().shape, Shape::Object);
-        assert!(of("application/yaml").unwrap().yaml);
-        assert!(of("application/vnd.kubernetes.protobuf,application/json").unwrap().protobuf);
+        assert_eq!(of("application/yaml").unwrap().encoding, Encoding::Yaml);
+        assert_eq!(of("application/vnd.kubernetes.protobuf,application/json").unwrap().encoding, Encoding::Protobuf);
         let table = "application/vnd.kubernetes.protobuf;as=Table;v=v1;g=meta.k8s.io";
         assert_eq!(of(table).unwrap_err().code, 406);
-        assert!(!of(&format!("{table},application/json")).unwrap().protobuf);
-        assert!(of("application/json;q=0.1,application/yaml").unwrap().yaml);
-        assert_eq!(of("application/cbor").unwrap_err().code, 406);
+        assert_eq!(of(&format!("{table},application/json")).unwrap().encoding, Encoding::Json);
+        assert_eq!(of("application/json;q=0.1,application/cbor").unwrap().encoding, Encoding::Cbor);
+        assert_eq!(of("application/xml").unwrap_err().code, 406);
         assert_eq!(format(&HeaderMap::new()).unwrap(), Format::default());
         let rowless = |accept: &'static str| {
             without_tables(&HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(accept))]))

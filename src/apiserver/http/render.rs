@@ -2,11 +2,11 @@
 
 use super::answer::{self, Answer, GZIP_FROM};
 use super::body::pieces;
-use super::negotiate::{Format, Shape};
+use super::negotiate::{Encoding, Format, Shape};
 use super::table::{self, Include};
-use crate::protobuf;
 use crate::read::{Event, Listing};
 use crate::write::{Api, Target};
+use crate::{cbor, protobuf};
 use bytes::{Bytes, BytesMut};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -82,7 +82,9 @@ fn object_protobuf(kind: &dyn Strategy, object: &Object, shape: Shape) -> Option
 
 /// One object as an answer.
 pub(crate) fn object(status: u16, kind: &dyn Strategy, object: &Object, form: Form, now: &str) -> Answer {
-    if let Some(body) = form.format.protobuf.then(|| object_protobuf(kind, object, form.format.shape)).flatten() {
+    if form.format.encoding == Encoding::Protobuf
+        && let Some(body) = object_protobuf(kind, object, form.format.shape)
+    {
         return answer::compressed(answer::bytes(status, protobuf::CONTENT_TYPE, body.clone()), form.format, body);
     }
     answer::text(status, form.format, form.pretty, object_json(kind, object, form, now))
@@ -144,7 +146,7 @@ pub(crate) async fn list(target: &Target, listing: Listing, form: Form, now: Str
         Shape::Metadata => ("PartialObjectMetadataList".to_owned(), "meta.k8s.io/v1".to_owned()),
         _ => (format!("{}List", info.kind), info.api_version()),
     };
-    if form.format.protobuf {
+    if form.format.encoding == Encoding::Protobuf {
         let item = match form.format.shape {
             Shape::Metadata => "PartialObjectMetadata",
             _ => info.kind,
@@ -152,14 +154,25 @@ pub(crate) async fn list(target: &Target, listing: Listing, form: Form, now: Str
         let items = messages(&*target.kind, (&api_version, item), &listing.items).await;
         if let Some(all) = items.and_then(|items| protobuf::list(&api_version, &kind, &metadata, items)) {
             let size: usize = all.iter().map(Bytes::len).sum();
-            return streamed(joined(all.into_iter()), protobuf::CONTENT_TYPE, form.format.gzip && size >= GZIP_FROM);
+            return streamed(
+                joined(all.into_iter(), PIECE),
+                protobuf::CONTENT_TYPE,
+                form.format.gzip && size >= GZIP_FROM,
+            );
         }
+    }
+    let size: usize = listing.items.iter().map(|object| object.json.len()).sum();
+    let gzip = form.format.gzip && size >= GZIP_FROM;
+    if form.format.encoding == Encoding::Cbor {
+        let head = cbor::list_head(&api_version, &kind, &metadata, listing.items.len());
+        let of = target.kind.clone();
+        let items = listing.items.into_iter().map(move |object| cbor::item(&object_json(&*of, &object, form, &now)));
+        return streamed(joined(std::iter::once(head).chain(items), DECODED), cbor::CONTENT_TYPE, gzip);
     }
     let head = match form.format.shape {
         Shape::Table => table::head(&*target.kind, &metadata, true),
         _ => format!("{{\"kind\":\"{kind}\",\"apiVersion\":\"{api_version}\",\"metadata\":{metadata},\"items\":["),
     };
-    let size: usize = listing.items.iter().map(|object| object.json.len()).sum();
     let pieces = Pieces {
         kind: target.kind.clone(),
         form,
@@ -169,7 +182,7 @@ pub(crate) async fn list(target: &Target, listing: Listing, form: Form, now: Str
         first: true,
         ended: false,
     };
-    if form.format.yaml || form.pretty {
+    if form.format.encoding == Encoding::Yaml || form.pretty {
         let all: Vec<u8> = pieces.flatten().collect();
         return answer::text(200, form.format, form.pretty, all.into());
     }
@@ -177,7 +190,7 @@ pub(crate) async fn list(target: &Target, listing: Listing, form: Form, now: Str
         let all: Vec<u8> = pieces.flatten().collect();
         return answer::bytes(200, "application/json", all);
     }
-    streamed(pieces, "application/json", form.format.gzip && size >= GZIP_FROM)
+    streamed(pieces, "application/json", gzip)
 }
 
 /// All objects in protobuf; `None` if their kind has none.
@@ -198,11 +211,11 @@ async fn messages(
     Some(messages)
 }
 
-/// The same bytes in pieces that are worth a turn.
-fn joined(mut source: impl Iterator<Item = Bytes>) -> impl Iterator<Item = Bytes> {
+/// The same bytes in pieces that are worth a turn: of about so many.
+fn joined(mut source: impl Iterator<Item = Bytes>, most: usize) -> impl Iterator<Item = Bytes> {
     std::iter::from_fn(move || {
-        let mut out = BytesMut::with_capacity(PIECE + PIECE / 4);
-        while out.len() < PIECE
+        let mut out = BytesMut::with_capacity(most + most / 4);
+        while out.len() < most
             && let Some(bytes) = source.next()
         {
             out.extend_from_slice(&bytes);
@@ -257,7 +270,7 @@ fn packed(mut source: impl Iterator<Item = Bytes>) -> impl Iterator<Item = Bytes
 /// A line of a watch. `columns`: a table's line names them, which the first of a watch does.
 pub(crate) fn event_line(kind: &dyn Strategy, event: &Event, form: Form, now: &str, columns: bool) -> Bytes {
     let object = match form.format.shape {
-        _ if form.format.protobuf => {
+        _ if form.format.encoding == Encoding::Protobuf => {
             return frame(event.kind.word(), object_protobuf(kind, &event.object, form.format.shape));
         }
         Shape::Table => one_row(kind, &event.object, form.include, now, columns),
@@ -275,10 +288,12 @@ fn frame(word: &str, object: Option<Bytes>) -> Bytes {
     protobuf::event("ERROR", &protobuf::body(status.as_bytes()).unwrap_or_default())
 }
 
-/// A line of a watch, or what stands for it in protobuf: any event, of the object's JSON.
+/// A line of a watch, or what stands for it in a binary encoding: any event, of the object's JSON.
 pub(crate) fn line(word: &str, object: &[u8], format: Format) -> Bytes {
-    if format.protobuf {
-        return frame(word, protobuf::body(object));
+    match format.encoding {
+        Encoding::Protobuf => return frame(word, protobuf::body(object)),
+        Encoding::Cbor => return cbor::event(word, &cbor::body(object)),
+        Encoding::Json | Encoding::Yaml => {}
     }
     let mut out = BytesMut::with_capacity(object.len() + 40);
     out.extend_from_slice(b"{\"type\":\"");

@@ -2,7 +2,7 @@
 
 use super::answer::{self, Answer};
 use super::front::{Asked, Front};
-use super::negotiate::{format, without_protobuf};
+use super::negotiate::{Encoding, format, without_protobuf};
 use super::render::{self, Form};
 use super::table::Include;
 use super::watch;
@@ -30,7 +30,7 @@ pub(super) fn form(asked: &Asked) -> Result<Form, Status> {
 /// 406.
 pub(super) fn form_of(target: &Target, asked: &Asked) -> Result<Form, Status> {
     let mut form = form(asked)?;
-    if form.format.protobuf && matches!(target.kind.schema(), Schema::Custom(_)) {
+    if form.format.encoding == Encoding::Protobuf && matches!(target.kind.schema(), Schema::Custom(_)) {
         form.format = without_protobuf(&asked.headers)?;
     }
     Ok(form)
@@ -137,8 +137,10 @@ pub(super) async fn watch(
     seat: Option<Seat>,
 ) -> Result<Answer, Status> {
     let mut form = form_of(target, asked)?;
-    // Events are lines of JSON, whatever else the client takes.
-    form.format.yaml = false;
+    if form.format.encoding == Encoding::Yaml {
+        // Events in text are lines of JSON.
+        form.format.encoding = Encoding::Json;
+    }
     let filter = filter(target, asked)?;
     let mut collection = target.clone();
     collection.name.clear();

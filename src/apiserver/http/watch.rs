@@ -4,13 +4,13 @@ use super::answer::Answer;
 use super::body::pieces;
 use super::feeds::Feed;
 use super::front::Front;
-use super::negotiate::Shape;
+use super::negotiate::{Encoding, Shape};
 use super::params::Params;
 use super::render::{self, Form};
 use crate::fairness::{Seat, Sending};
-use crate::protobuf;
 use crate::read::{Cursor, Event, EventKind, Filter, Told, wait_for};
 use crate::write::{Api, Target, store_error};
+use crate::{cbor, protobuf};
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt as _};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -118,7 +118,7 @@ pub(super) async fn watch(
         let _held = counted.metrics.watching();
         watch.run(start).await;
     });
-    Ok(streaming(ReceiverStream::new(receiver).chain(ending(task)), form.format.protobuf))
+    Ok(streaming(ReceiverStream::new(receiver).chain(ending(task)), form.format.encoding))
 }
 
 /// Nothing more, unless the task panicked: then the answer panics too, and breaks off.
@@ -133,8 +133,12 @@ fn ending(task: JoinHandle<()>) -> impl Stream<Item = Bytes> {
     .filter_map(|()| std::future::ready(None))
 }
 
-fn streaming(stream: impl Stream<Item = Bytes> + Send + 'static, protobuf: bool) -> Answer {
-    let content_type = if protobuf { protobuf::WATCH_CONTENT_TYPE } else { "application/json" };
+fn streaming(stream: impl Stream<Item = Bytes> + Send + 'static, encoding: Encoding) -> Answer {
+    let content_type = match encoding {
+        Encoding::Protobuf => protobuf::WATCH_CONTENT_TYPE,
+        Encoding::Cbor => cbor::WATCH_CONTENT_TYPE,
+        Encoding::Json | Encoding::Yaml => "application/json",
+    };
     let mut answer = Response::new(pieces(stream));
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));

@@ -24,8 +24,8 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// The content type of server-side apply.
-const APPLY: &str = "application/apply-patch+yaml";
+/// The content types of server-side apply.
+const APPLY: [&str; 2] = ["application/apply-patch+yaml", "application/apply-patch+cbor"];
 
 pub(super) fn options(asked: &Asked) -> Result<WriteOptions, Status> {
     let manager = asked.params.text("fieldManager");
@@ -37,7 +37,7 @@ pub(super) fn options(asked: &Asked) -> Result<WriteOptions, Status> {
     check_name(manager, kind)?;
     let invalid = |cause| invalid_options(kind, cause);
     let force = asked.params.flag("force")?.unwrap_or(false);
-    if force && kind == "PatchOptions" && intake::content_type(&asked.headers) != APPLY {
+    if force && kind == "PatchOptions" && !APPLY.contains(&intake::content_type(&asked.headers).as_str()) {
         return Err(invalid(Cause::forbidden("force", "may not be specified for non-apply patch")));
     }
     Ok(WriteOptions {
@@ -133,17 +133,19 @@ async fn change(
         };
         options.may_not_create = front.authorize(&asked.user, &create).err();
     }
+    let content_type = intake::content_type(&asked.headers);
+    let in_cbor = content_type.ends_with("+cbor");
     let object = if verb == Verb::Update {
         let json = intake::object(&asked.headers, body, &mut options)?;
         let (object, created) = front.api.replace(&caller(asked), target, json, &options).await?;
         return shown(front, if created { 201 } else { 200 }, target, object, form, &options).await;
-    } else if intake::content_type(&asked.headers) == APPLY {
-        let json = intake::yaml(body, &mut options)?;
+    } else if APPLY.contains(&content_type.as_str()) {
+        let json = if in_cbor { intake::cbor(body)? } else { intake::yaml(body, &mut options)? };
         let (object, created) = front.api.apply(&caller(asked), target, &json, &options).await?;
         return shown(front, if created { 201 } else { 200 }, target, object, form, &options).await;
     } else {
-        let kind = PatchKind::from_content_type(&intake::content_type(&asked.headers))?;
-        let json = intake::json(body, &mut options)?;
+        let kind = PatchKind::from_content_type(&content_type)?;
+        let json = if in_cbor { intake::cbor(body)? } else { intake::json(body, &mut options)? };
         front.api.patch(&caller(asked), target, kind, &json, &options).await?
     };
     shown(front, 200, target, object, form, &options).await

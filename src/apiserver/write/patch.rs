@@ -20,7 +20,7 @@ pub enum PatchKind {
     Json,
     /// `application/merge-patch+json` (RFC 7386).
     Merge,
-    /// `application/strategic-merge-patch+json`.
+    /// `application/strategic-merge-patch+json`, or the same in CBOR.
     Strategic,
 }
 
@@ -33,7 +33,7 @@ impl PatchKind {
         match text {
             "application/json-patch+json" => Ok(Self::Json),
             "application/merge-patch+json" => Ok(Self::Merge),
-            "application/strategic-merge-patch+json" => Ok(Self::Strategic),
+            "application/strategic-merge-patch+json" | "application/strategic-merge-patch+cbor" => Ok(Self::Strategic),
             other => Err(unsupported(other, "application/strategic-merge-patch+json, ")),
         }
     }
@@ -42,7 +42,7 @@ impl PatchKind {
 /// 415 with what is read instead; `more` are types that only built-in kinds take.
 fn unsupported(found: &str, more: &str) -> Status {
     let message = format!(
-        "the body of the request was in an unknown format ({found}) - accepted media types include: application/json-patch+json, application/merge-patch+json, {more}application/apply-patch+yaml"
+        "the body of the request was in an unknown format ({found}) - accepted media types include: application/json-patch+json, application/merge-patch+json, {more}application/apply-patch+yaml, application/apply-patch+cbor"
     );
     Status::new(415, "UnsupportedMediaType", message)
 }

@@ -1,0 +1,94 @@
+#![allow(clippy::unwrap_used)]
+
+use super::decode::Fault;
+use super::{body, decode, event, item, list_head};
+use serde_json::{Value, json};
+
+fn bytes(hex: &str) -> Vec<u8> {
+    let hex = hex.replace(' ', "");
+    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+}
+
+fn written(value: &Value) -> Vec<u8> {
+    body(value.to_string().as_bytes()).to_vec()
+}
+
+fn fault(body: &[u8]) -> Fault {
+    decode(body).unwrap_err().fault
+}
+
+#[test]
+fn strings_are_byte_strings_and_numbers_are_short() {
+    let value = json!({ "a": ["b", 1, -1000, 1.5, 100_000.0, 1.1, true, null] });
+    let hex = "d9d9f7 a1 4161 88 4162 01 3903e7 f93e00 fa47c35000 fb3ff199999999999a f5 f6";
+    assert_eq!(written(&value), bytes(hex));
+    assert_eq!(decode(&bytes(hex)).unwrap(), value);
+}
+
+#[test]
+fn binary_data_of_built_in_kinds_is_written_as_it_is() {
+    let has = |value: &Value, hex: &str| written(value).windows(bytes(hex).len()).any(|part| part == bytes(hex));
+    let secret = json!({ "apiVersion": "v1", "kind": "Secret", "data": { "k": "/wA=" } });
+    assert!(has(&secret, "416b d6 42ff00"));
+    assert_eq!(decode(&written(&secret)).unwrap(), secret);
+    let hooks = json!({
+        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration",
+        "webhooks": [{ "clientConfig": { "caBundle": "/wA=" } }],
+    });
+    assert!(has(&hooks, "d6 42ff00"));
+    // The same letters are text elsewhere.
+    for (version, kind) in [("v1", "ConfigMap"), ("example.com/v1", "Secret")] {
+        assert!(has(&json!({ "apiVersion": version, "kind": kind, "data": { "k": "/wA=" } }), "416b 44 2f77413d"));
+    }
+}
+
+#[test]
+fn lists_and_events_are_put_together_from_parts() {
+    let object = json!({ "kind": "Thing" });
+    let one = item(object.to_string().as_bytes());
+    let list = [list_head("a/v1", "ThingList", &json!({ "continue": "c" }), 2), one.clone(), one].concat();
+    let expected = json!({ "apiVersion": "a/v1", "kind": "ThingList", "metadata": { "continue": "c" }, "items": [object, object] });
+    assert_eq!(decode(&list).unwrap(), expected);
+    assert_eq!(decode(&event("ADDED", &written(&object))).unwrap(), json!({ "type": "ADDED", "object": object }));
+}
+
+#[test]
+fn what_other_encoders_write_is_read() {
+    for (hex, expected) in [
+        ("bf 6161 9f 01 ff 6162 7f 6178 6179 ff ff", json!({ "a": [1], "b": "xy" })),
+        ("5f 4178 4179 ff", json!("xy")),
+        ("83 d5 42fbff d6 42fbff d7 42fb0f", json!(["-_8", "+/8=", "fb0f"])),
+        ("d6 82 41ff 6178", json!(["/w==", "x"])),
+        ("c0 74 323033302d30312d30325430333a30343a30355a", json!("2030-01-02T03:04:05Z")),
+        ("82 c1 183c c1 f93e00", json!(["1970-01-01T00:01:00Z", "1970-01-01T00:00:01.5Z"])),
+        ("d820 6178", json!("x")),
+        ("82 1b7fffffffffffffff 3b7fffffffffffffff", json!([i64::MAX, i64::MIN])),
+    ] {
+        assert_eq!(decode(&bytes(hex)), Ok(expected), "{hex}");
+    }
+}
+
+#[test]
+fn what_json_cannot_say_is_refused_with_its_place() {
+    for hex in ["f7", "f0", "f97e00", "f97c00", "1b8000000000000000", "3b8000000000000000", "c2 4101", "a1 01 01"] {
+        assert!(matches!(fault(&bytes(hex)), Fault::NoJson(_)), "{hex}");
+    }
+    for hex in ["", "ff", "61ff", "82 01", "9f 01", "5b ffffffffffffffff", "9b ffffffffffffffff", "d6", "1c"] {
+        assert!(matches!(fault(&bytes(hex)), Fault::Malformed(_)), "{hex}");
+    }
+    assert_eq!(fault(&bytes("41ff")), Fault::Utf8);
+    assert_eq!(fault(&bytes("c0 6178")), Fault::Time);
+    assert_eq!(fault(&bytes("c1 1b7fffffffffffffff")), Fault::Time);
+    assert_eq!(fault(&bytes("a0 a0")), Fault::Trailing);
+    let twice = decode(&bytes("a2 6161 01 4161 02")).unwrap_err();
+    assert_eq!(twice.to_string(), "at byte 6: the key \"a\" stands twice in its map");
+}
+
+#[test]
+fn nesting_and_size_end_where_they_do_in_json() {
+    let nested = |levels: usize| [vec![0x81; levels - 1], vec![0x80]].concat();
+    assert!(serde_json::from_str::<Value>(&decode(&nested(127)).unwrap().to_string()).is_ok());
+    assert_eq!(fault(&nested(128)), Fault::Depth);
+    assert_eq!(decode(&[vec![0xd6; 100_000], vec![0xf6]].concat()), Ok(Value::Null), "tags take no stack");
+    assert_eq!(fault(&[vec![0x9f], vec![0; 2 << 20], vec![0xff]].concat()), Fault::Size);
+}
