@@ -350,6 +350,16 @@ async fn ports_are_forwarded_by_plain_channels() {
 }
 
 #[tokio::test]
+async fn watches_come_over_websockets_with_a_message_for_each_event() {
+    let server = running().await;
+    let (_, said) = heard(&server, "/api/v1/namespaces?watch=1&timeoutSeconds=1", "").await;
+    let event = |message: &Message| serde_json::from_str::<Value>(message.to_text().unwrap()).unwrap();
+    let names: Vec<Value> = said.iter().map(|message| event(message)["object"]["metadata"]["name"].take()).collect();
+    assert_eq!(names, ["default", "kube-node-lease", "kube-public", "kube-system"]);
+    assert!(said.iter().all(Message::is_text));
+}
+
+#[tokio::test]
 async fn logs_come_over_websockets() {
     let server = running().await;
     pod_on_echo(&server.api).await;

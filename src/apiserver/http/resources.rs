@@ -265,7 +265,7 @@ where
             }
             Ok(answer)
         }
-        Verb::Watch => verbs::watch(front, &target, &asked, seat).await,
+        Verb::Watch => verbs::watch(front, &target, &asked, seat, upgrade).await,
         Verb::Create | Verb::Update | Verb::Patch | Verb::Delete | Verb::DeleteCollection => {
             writes::write(front, verb, &target, &asked, &intake::read(body, Bounds::USER).await?).await
         }

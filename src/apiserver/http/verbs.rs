@@ -8,8 +8,10 @@ use super::table::Include;
 use super::watch;
 use crate::fairness::Seat;
 use crate::read::{self, Filter, ListQuery, wait_for};
+use crate::stream::EventSocket;
 use crate::usage;
 use crate::write::{Api, Target, scale_of, shown, store_error};
+use hyper::upgrade::OnUpgrade;
 use raftsman_api::kind::{Schema, Subresource};
 use raftsman_api::status::{Cause, Status};
 use std::sync::Arc;
@@ -135,6 +137,7 @@ pub(super) async fn watch(
     target: &Target,
     asked: &Asked,
     seat: Option<Seat>,
+    upgrade: Option<OnUpgrade>,
 ) -> Result<Answer, Status> {
     let mut form = form_of(target, asked)?;
     if form.format.encoding == Encoding::Yaml {
@@ -144,5 +147,6 @@ pub(super) async fn watch(
     let filter = filter(target, asked)?;
     let mut collection = target.clone();
     collection.name.clear();
-    watch::watch(front, &collection, &asked.params, filter, form, seat).await
+    let socket = EventSocket::asked_for(&asked.headers, upgrade)?;
+    watch::watch(front, &collection, &asked.params, filter, form, seat, socket).await
 }

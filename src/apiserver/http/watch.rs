@@ -9,6 +9,7 @@ use super::params::Params;
 use super::render::{self, Form};
 use crate::fairness::{Seat, Sending};
 use crate::read::{Cursor, Event, EventKind, Filter, Told, wait_for};
+use crate::stream::EventSocket;
 use crate::write::{Api, Target, store_error};
 use crate::{cbor, protobuf};
 use bytes::{Bytes, BytesMut};
@@ -33,6 +34,8 @@ const BOOKMARKS: Duration = Duration::from_secs(60);
 const LIFE: Duration = Duration::from_secs(1800);
 /// Most that `timeoutSeconds` may ask for: a year, which no connection lasts.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
+/// Events that are sent together, in bytes.
+const PIECE: usize = 32 * 1024;
 
 /// How a watch begins.
 enum Start {
@@ -46,6 +49,8 @@ struct Options {
     bookmarks: bool,
     initial_end: bool,
     life: Duration,
+    /// Events are put together until they have so many bytes.
+    piece: usize,
 }
 
 struct Watch {
@@ -80,6 +85,7 @@ pub(super) async fn watch(
     filter: Filter,
     form: Form,
     seat: Option<Seat>,
+    socket: Option<EventSocket>,
 ) -> Result<Answer, Status> {
     let api = front.api.clone();
     let store = api.store.clone();
@@ -94,6 +100,7 @@ pub(super) async fn watch(
         bookmarks: params.flag("allowWatchBookmarks")?.unwrap_or(false),
         initial_end: initial_events == Some(true),
         life,
+        piece: if socket.is_some() { 1 } else { PIECE },
     };
     // Small on purpose: history is the queue.
     let (lines, receiver) = mpsc::channel(4);
@@ -118,7 +125,11 @@ pub(super) async fn watch(
         let _held = counted.metrics.watching();
         watch.run(start).await;
     });
-    Ok(streaming(ReceiverStream::new(receiver).chain(ending(task)), form.format.encoding))
+    let events = ReceiverStream::new(receiver).chain(ending(task));
+    Ok(match socket {
+        Some(socket) => socket.send(events, form.format.encoding.is_binary()),
+        None => streaming(events, form.format.encoding),
+    })
 }
 
 /// Nothing more, unless the task panicked: then the answer panics too, and breaks off.
@@ -316,7 +327,7 @@ impl Watch {
         let now = self.form.now();
         while !events.is_empty() {
             let mut piece = BytesMut::new();
-            while piece.len() < 32 * 1024 {
+            while piece.len() < self.options.piece {
                 let Some(event) = events.pop_front() else {
                     break;
                 };

@@ -5,7 +5,7 @@ use super::socket::{self, Coding, Socket};
 use crate::http::{Answer, Asked, Front, Params, answer, pieces};
 use crate::write::Target;
 use bytes::Bytes;
-use futures::{SinkExt as _, Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use hyper::upgrade::OnUpgrade;
 use raftsman_api::status::{Cause, Status};
@@ -13,9 +13,6 @@ use raftsman_api::time;
 use raftsman_proto::v1::{LogsRequest, PodRef};
 use std::sync::Arc;
 use tokio_tungstenite::tungstenite::Message;
-
-/// Sub-protocols of a log over a WebSocket. The empty one is spoken with clients that name none.
-const PROTOCOLS: &[&str] = &["binary.k8s.io", "base64.binary.k8s.io", ""];
 
 /// Streams a container's log, as the answer's body or over a WebSocket.
 ///
@@ -33,7 +30,7 @@ pub(crate) async fn logs(
     };
     let request = request(&asked.params, place.pod.clone(), place.container.clone())?;
     let handshake = socket::is_asked_for(&asked.headers)
-        .then(|| socket::handshake(&asked.headers, upgrade, PROTOCOLS))
+        .then(|| socket::handshake(&asked.headers, upgrade, socket::ONE_WAY))
         .transpose()?;
     let mut agent = front.nodes.agent(place.address).map_err(|error| Status::internal(error.to_string()))?;
     let previous = request.previous;
@@ -54,25 +51,11 @@ pub(crate) async fn logs(
 
 /// Sends a log as messages, the first one empty, until it ends or the client goes away.
 async fn relay(socket: Socket, coding: Coding, log: impl Stream<Item = Bytes> + Send) {
-    let (mut to_client, mut from_client) = socket.split();
     let message = |data: Bytes| match coding {
         Coding::Plain => Message::Binary(data),
         Coding::Base64 => Message::Text(coding.text(&data).into()),
     };
-    let messages = futures::stream::once(async { Bytes::new() }).chain(log).map(message);
-    let messages = messages.chain(futures::stream::once(async { socket::goodbye() })).map(Ok);
-    let mut messages = std::pin::pin!(messages);
-    let told = {
-        let writing = to_client.send_all(&mut messages);
-        let reading = async { while let Some(Ok(_)) = from_client.next().await {} };
-        tokio::select! {
-            written = writing => written.is_ok(),
-            () = reading => false,
-        }
-    };
-    if told {
-        socket::part(&mut from_client).await;
-    }
+    socket::send_all(socket, futures::stream::once(async { Bytes::new() }).chain(log).map(message)).await;
 }
 
 /// What the node refused, as upstream words it.

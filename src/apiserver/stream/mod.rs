@@ -3,6 +3,7 @@
 mod channelled;
 mod channels;
 mod commands;
+mod events;
 mod exec;
 mod forward;
 mod logs;
@@ -13,6 +14,7 @@ mod socket;
 mod spdy;
 mod tunnel;
 
+pub(crate) use events::EventSocket;
 pub(crate) use exec::connect;
 pub(crate) use logs::logs;
 pub use nodes::{NodeClients, NodeTls};

@@ -5,8 +5,8 @@ use crate::http::{Answer, whole};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures::StreamExt as _;
 use futures::stream::SplitStream;
+use futures::{SinkExt as _, Stream, StreamExt as _};
 use http::StatusCode;
 use http::header::{
     CONNECTION, HeaderMap, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
@@ -35,6 +35,27 @@ const PARTING: Duration = Duration::from_secs(10);
 pub(super) async fn part(from_client: &mut SplitStream<Socket>) {
     let rest = async { while let Some(Ok(_)) = from_client.next().await {} };
     let _ = tokio::time::timeout(PARTING, rest).await;
+}
+
+/// Sub-protocols of what only the server speaks in. The empty one is spoken with clients that name none.
+pub(super) const ONE_WAY: &[&str] = &["binary.k8s.io", "base64.binary.k8s.io", ""];
+
+/// Sends messages until they end or the client goes away.
+pub(super) async fn send_all(socket: Socket, messages: impl Stream<Item = Message> + Send) {
+    let (mut to_client, mut from_client) = socket.split();
+    let messages = messages.chain(futures::stream::once(async { goodbye() })).map(Ok);
+    let mut messages = std::pin::pin!(messages);
+    let told = {
+        let writing = to_client.send_all(&mut messages);
+        let reading = async { while let Some(Ok(_)) = from_client.next().await {} };
+        tokio::select! {
+            written = writing => written.is_ok(),
+            () = reading => false,
+        }
+    };
+    if told {
+        part(&mut from_client).await;
+    }
 }
 
 /// How the data of messages is written.
