@@ -45,6 +45,7 @@ pub mod simulation;
 pub mod status;
 pub mod strict;
 pub mod time;
+pub mod token_secret;
 pub mod value;
 pub mod version;
 pub mod volumes;

@@ -60,6 +60,7 @@ mod taint_eviction;
 mod tally;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod token_secrets;
 mod volumes;
 
 use raftsman_api::conditions;
@@ -79,6 +80,7 @@ pub use raftsman_state::Key;
 pub use runner::{Limits, Runner};
 pub use settings::{Settings, all};
 pub use taint_eviction::tolerates;
+pub use token_secrets::SignToken;
 pub use volumes::volumes_that_fit;
 
 /// What a queue holds: mostly the key of the object to reconcile.

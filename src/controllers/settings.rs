@@ -30,6 +30,7 @@ use crate::service_cidrs::ServiceCidrs;
 use crate::simulation::Simulation;
 use crate::stateful_set::StatefulSets;
 use crate::taint_eviction::TaintEviction;
+use crate::token_secrets::{SignToken, TokenSecrets};
 use crate::volumes::{Attachments, EphemeralClaims, Volumes};
 use crate::{Controller, Heartbeats, Key, Readings, Usages};
 use ipnet::IpNet;
@@ -44,6 +45,8 @@ pub struct Settings {
     pub first_objects: Vec<(Key, Value)>,
     /// PEM of the cluster's CA certificates.
     pub ca_pem: String,
+    /// Signs the tokens that Secrets hold.
+    pub sign_token: SignToken,
     /// Signs of life of nodes under this leadership.
     pub heartbeats: Arc<dyn Heartbeats>,
     /// What pods use, as far as it was measured under this leadership.
@@ -73,6 +76,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(Namespaces),
         Arc::new(Definitions),
         Arc::new(ServiceAccounts),
+        Arc::new(TokenSecrets { ca_pem: settings.ca_pem.clone(), sign: settings.sign_token }),
         Arc::new(RootCa { pem: settings.ca_pem }),
         Arc::new(ClusterRoleAggregation),
         Arc::new(NodeLeases { heartbeats: settings.heartbeats.clone() }),
@@ -131,6 +135,7 @@ mod tests {
             let controllers = all(Settings {
                 first_objects: Vec::new(),
                 ca_pem: String::new(),
+                sign_token: Arc::new(|_, _| None),
                 heartbeats: heartbeats.clone(),
                 usages: usages.clone(),
                 readings: Arc::default(),

@@ -88,6 +88,10 @@ fn meta_of(object: &Value) -> Meta {
             let defines = format!("{}/{}", object.text("spec.group"), object.text("spec.names.kind"));
             index.push(pair(raftsman_api::custom::DEFINES, &defines));
         }
+        "Secret" => {
+            fields.push(pair("type", object.text("type")));
+            index.extend(raftsman_api::token_secret::index(object).map(|(name, value)| pair(name, &value)));
+        }
         "VolumeAttachment" => {
             index.push(pair("volume-node", object.text("spec.nodeName")));
             index.push(pair("volume-attachment", object.text("spec.source.persistentVolumeName")));

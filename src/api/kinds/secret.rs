@@ -5,8 +5,8 @@ use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};
-use crate::kinds::unserved::unserved;
 use crate::status::Cause;
+use crate::token_secret;
 use crate::value::{At, ensure, remove, set};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,7 +15,6 @@ use serde_json::Value;
 use x509_parser::pem::Pem;
 
 const TLS: &str = "kubernetes.io/tls";
-const TOKEN: &str = "kubernetes.io/service-account-token";
 
 /// Secrets.
 pub struct Secret;
@@ -90,14 +89,11 @@ impl Kind for Secret {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let warning = match object.text("type") {
-            TOKEN if !object.has("data.token") => {
-                Some(unserved("type", "service accounts have no tokens, and none is put into it"))
-            }
-            TLS => unusable(object),
-            _ => None,
-        };
-        warning.into_iter().collect()
+        (object.text("type") == TLS).then(|| unusable(object)).flatten().into_iter().collect()
+    }
+
+    fn index(object: &Value) -> Vec<(&'static str, String)> {
+        token_secret::index(object).into_iter().collect()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -146,9 +142,9 @@ fn by_type(object: &core::Secret) -> Vec<Cause> {
             Some(Err(error)) => vec![Cause::invalid(format!("data[{key}]"), "<secret contents redacted>", error)],
         };
     match object.type_.as_deref().unwrap_or("") {
-        TOKEN => {
+        token_secret::TYPE => {
             let name = object.metadata.annotations.as_ref();
-            let name = name.and_then(|map| map.get("kubernetes.io/service-account.name"));
+            let name = name.and_then(|map| map.get(token_secret::ACCOUNT_NAME));
             if name.is_none_or(String::is_empty) {
                 let at = "metadata.annotations[kubernetes.io/service-account.name]";
                 return vec![Cause::required(at, "")];

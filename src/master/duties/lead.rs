@@ -12,7 +12,7 @@ use crate::nodes::LeaderMemory;
 use raftsman_api::config::HostConfig;
 use raftsman_apiserver::write::{Api, Caller};
 use raftsman_apiserver::{NodeClients, first_objects};
-use raftsman_controllers::{HeartbeatTable, Limits, Runner, Settings, SystemClock, UsageTable, panics};
+use raftsman_controllers::{HeartbeatTable, Limits, Runner, Settings, SignToken, SystemClock, UsageTable, panics};
 use raftsman_scheduler::SchedulerDriver;
 use raftsman_store::border::Members;
 use std::sync::Arc;
@@ -116,9 +116,12 @@ impl Duties {
         let used = Arc::new(UsageTable::default());
         let adapters =
             Arc::new(Adapters { api: self.api.clone(), nodes: self.nodes.clone(), readings: Arc::default() });
+        let signer = self.api.clone();
+        let sign_token: SignToken = Arc::new(move |account, secret| signer.secret_token(account, secret));
         let settings = || Settings {
             first_objects: first_objects.clone(),
             ca_pem: self.ca.clone(),
+            sign_token: sign_token.clone(),
             heartbeats: heartbeats.clone(),
             usages: used.clone(),
             readings: adapters.readings.clone(),

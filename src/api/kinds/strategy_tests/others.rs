@@ -68,16 +68,13 @@ fn what_has_no_effect_is_told() {
             "{apiVersion: v1, kind: Secret, metadata: {name: s, namespace: d}, type: kubernetes.io/tls, data: {tls.crt: aGk=, tls.key: aGk=}}",
             "tls: failed to find any PEM data in certificate input",
         ),
-        (
-            "{apiVersion: v1, kind: Secret, metadata: {name: s, namespace: d, annotations: {kubernetes.io/service-account.name: a}}, type: kubernetes.io/service-account-token}",
-            "type: accepted but not carried out: ",
-        ),
     ] {
         let found = told(object);
         assert!(found.len() == 1 && found[0].starts_with(expected), "{object}: {found:?}");
     }
     for object in [
         "{apiVersion: v1, kind: Namespace, metadata: {name: m}}",
+        "{apiVersion: v1, kind: Secret, metadata: {name: s, namespace: d, annotations: {kubernetes.io/service-account.name: a}}, type: kubernetes.io/service-account-token}",
         "{apiVersion: v1, kind: ServiceAccount, metadata: {name: s, namespace: d}, imagePullSecrets: [{name: r}]}",
         "{apiVersion: v1, kind: Secret, metadata: {name: s, namespace: d}}",
         "{apiVersion: v1, kind: Service, metadata: {name: s, namespace: d}, spec: {type: LoadBalancer, ports: [{port: 80}]}}",

@@ -1,8 +1,9 @@
 //! Who a token proves.
 
-use super::claims::{Claims, Named};
+use super::claims::{Claims, Named, Said};
 use super::key_file::KeyFile;
 use super::keys::TokenKeys;
+use super::of_secret;
 use crate::auth::UserInfo;
 use parking_lot::Mutex;
 use raftsman_state::{Key, Resource, View};
@@ -16,7 +17,7 @@ const REMEMBERED: usize = 4096;
 /// Knows whom tokens of service accounts prove.
 pub(in crate::auth) struct ServiceAccountTokens {
     keys: Arc<KeyFile>,
-    verified: Mutex<HashMap<[u8; 32], Arc<Claims>>>,
+    verified: Mutex<HashMap<[u8; 32], Arc<Said>>>,
 }
 
 impl ServiceAccountTokens {
@@ -24,7 +25,7 @@ impl ServiceAccountTokens {
         Self { keys, verified: Mutex::default() }
     }
 
-    fn claims(&self, keys: &TokenKeys, token: &str) -> Result<Arc<Claims>, String> {
+    fn claims(&self, keys: &TokenKeys, token: &str) -> Result<Arc<Said>, String> {
         let hash: [u8; 32] = Sha256::digest(token).into();
         if let Some(known) = self.verified.lock().get(&hash) {
             return Ok(known.clone());
@@ -46,8 +47,15 @@ impl ServiceAccountTokens {
         view: &View,
         now: i64,
     ) -> Option<Result<(UserInfo, Vec<String>), String>> {
-        let claims = self.claims(self.keys.keys()?, token);
-        Some(claims.and_then(|claims| user(&claims, audiences, view, now)))
+        let keys = self.keys.keys()?;
+        let api = keys.issuer();
+        Some(self.claims(keys, token).and_then(|said| match &*said {
+            Said::Requested(claims) => user(claims, audiences, view, now),
+            Said::OfSecret(claims) if audiences.iter().any(|audience| audience == api) => {
+                Ok((of_secret::user(claims, token, view)?, vec![api.to_owned()]))
+            }
+            Said::OfSecret(_) => Err(format!("the token is for {:?}", [api])),
+        }))
     }
 }
 

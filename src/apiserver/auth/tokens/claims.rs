@@ -2,7 +2,35 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The whole of it (RFC 7519). Times are in seconds since 1970.
+/// Who the tokens of Secrets say they are from, in every cluster.
+pub(super) const ISSUER_OF_SECRETS: &str = "kubernetes/serviceaccount";
+
+/// Of either kind of token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(super) enum Said {
+    /// It was asked for, and ends.
+    Requested(Box<Claims>),
+    /// A Secret holds it.
+    OfSecret(SecretClaims),
+}
+
+/// What the token of a Secret says: no time, and no audience.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SecretClaims {
+    pub(super) iss: String,
+    #[serde(rename = "kubernetes.io/serviceaccount/namespace")]
+    pub(super) namespace: String,
+    #[serde(rename = "kubernetes.io/serviceaccount/secret.name")]
+    pub(super) secret: String,
+    #[serde(rename = "kubernetes.io/serviceaccount/service-account.name")]
+    pub(super) account: String,
+    #[serde(rename = "kubernetes.io/serviceaccount/service-account.uid")]
+    pub(super) uid: String,
+    pub(super) sub: String,
+}
+
+/// The whole of a requested one (RFC 7519). Times are in seconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Claims {
     pub(super) aud: Vec<String>,

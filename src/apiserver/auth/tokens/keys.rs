@@ -1,10 +1,11 @@
 //! The key that signs tokens, the same on all masters.
 
-use super::claims::Claims;
+use super::claims::{ISSUER_OF_SECRETS, Said};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
+use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
@@ -59,18 +60,23 @@ impl TokenKeys {
         &self.issuer
     }
 
-    pub(super) fn sign(&self, claims: &Claims) -> Result<String, String> {
+    pub(super) fn sign(&self, claims: &impl Serialize) -> Result<String, String> {
         let header = Header { kid: Some(self.id.clone()), typ: None, ..Header::new(Algorithm::ES256) };
         jsonwebtoken::encode(&header, claims, &self.signing).map_err(|error| error.to_string())
     }
 
     /// What a token says, if this key has signed it. Times and audience are the caller's to judge.
-    pub(super) fn read(&self, token: &str) -> Result<Claims, String> {
+    pub(super) fn read(&self, token: &str) -> Result<Said, String> {
         let mut rules = Validation::new(Algorithm::ES256);
-        rules.set_issuer(&[&self.issuer]);
+        rules.required_spec_claims.clear();
         (rules.validate_exp, rules.validate_aud) = (false, false);
-        let read = jsonwebtoken::decode(token, &self.own, &rules);
-        read.map(|token| token.claims).map_err(|error| format!("invalid bearer token: {error}"))
+        let read = jsonwebtoken::decode::<Said>(token, &self.own, &rules);
+        let said = read.map_err(|error| format!("invalid bearer token: {error}"))?.claims;
+        let ours = match &said {
+            Said::Requested(claims) => claims.iss == self.issuer,
+            Said::OfSecret(claims) => claims.iss == ISSUER_OF_SECRETS,
+        };
+        if ours { Ok(said) } else { Err("invalid bearer token: it is of another issuer".to_owned()) }
     }
 
     /// The public key as others verify tokens by it (RFC 7517).

@@ -2,8 +2,11 @@
 #![allow(clippy::unwrap_used)]
 
 use super::of_pod::issue_for;
+use super::of_secret;
 use super::{KeyFile, PodToken, Requested, ServiceAccountTokens, TokenKeys, issue};
 use crate::auth::UserInfo;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use raftsman_api::value::At;
 use raftsman_state::{Body, Key, Meta, Op, State, Txn, View};
 use serde_json::{Value, json};
@@ -80,6 +83,32 @@ fn a_pods_token_ends_with_the_pod() {
     put(&mut state, "pods", "web-1", "u7", json!({ "spec": { "serviceAccountName": "web" } }));
     assert!(sender(&who, &answer, &state.view(), NOW).unwrap().is_err());
     assert_eq!(ask(&keys, &state, json!({ "boundObjectRef": bound })).unwrap_err().code, 409);
+}
+
+#[test]
+fn a_secrets_token_is_good_while_the_secret_holds_it_and_the_account_is_there() {
+    let (keys, mut state) = (keys(), state());
+    let account = state.view().get(&Key::new(&"serviceaccounts".into(), "a", "web")).unwrap().clone();
+    let sign = |keys: &KeyFile| of_secret::sign(keys.keys().unwrap(), &account, "t").unwrap();
+    let hold = |state: &mut State, token: &str| {
+        put(state, "secrets", "t", "u4", json!({ "data": { "token": STANDARD.encode(token) } }));
+    };
+    let who = ServiceAccountTokens::new(keys.clone());
+    let proves = |state: &State, token: &str| {
+        sender(&who, &json!({ "status": { "token": token } }), &state.view(), i64::MAX).unwrap()
+    };
+    let (token, next, foreign) = (sign(&keys), sign(&keys), sign(&self::keys()));
+    assert!(proves(&state, &token).is_err(), "no Secret");
+    hold(&mut state, &token);
+    let user = proves(&state, &token).unwrap();
+    assert_eq!((user.name.as_str(), user.uid.as_str()), ("system:serviceaccount:a:web", "u1"));
+    assert!(who.user(&token, &["vault".to_owned()], &state.view(), NOW).unwrap().is_err(), "for this API alone");
+    hold(&mut state, &foreign);
+    assert!(proves(&state, &foreign).is_err(), "another cluster's key");
+    hold(&mut state, &next);
+    assert!(proves(&state, &token).is_err() && proves(&state, &next).is_ok(), "replaced");
+    put(&mut state, "serviceaccounts", "web", "u9", json!({}));
+    assert!(proves(&state, &next).is_err(), "another account of that name");
 }
 
 #[test]

@@ -1,0 +1,180 @@
+//! Secrets of type `kubernetes.io/service-account-token`: filled for their account, and deleted with it.
+
+use crate::objects::{self, SECRETS, SERVICE_ACCOUNTS};
+use crate::{Action, Controller, Key, Now, Plan, WorkKey};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use k8s_openapi::api::core::v1::ServiceAccount;
+use raftsman_api::meta::annotation;
+use raftsman_api::token_secret::{ACCOUNT_NAME, ACCOUNT_UID, OF_ACCOUNT, TYPE};
+use raftsman_api::value::At;
+use raftsman_state::{Change, Object, View};
+use serde_json::{Map, Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Signs the token of an account for the Secret of a name; `None` while this master has no key.
+pub type SignToken = Arc<dyn Fn(&Object, &str) -> Option<String> + Send + Sync>;
+
+/// After so long a master that has just joined may have its key.
+const WITHOUT_KEY: Duration = Duration::from_secs(5);
+
+/// The controller of token Secrets.
+pub struct TokenSecrets {
+    /// PEM of the cluster's CA certificates.
+    pub ca_pem: String,
+    pub sign: SignToken,
+}
+
+fn is_token(object: &Object) -> bool {
+    object.key.resource == *SECRETS && object.meta.field("type") == Some(TYPE)
+}
+
+impl Controller for TokenSecrets {
+    fn name(&self) -> &'static str {
+        "serviceaccount-token-controller"
+    }
+
+    fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+        let key = change.key();
+        if key.resource == *SERVICE_ACCOUNTS {
+            let account = format!("{}/{}", key.namespace(), key.name());
+            return view.by_index(OF_ACCOUNT, &account).map(|secret| secret.key.clone()).collect();
+        }
+        if is_token(&change.object) { vec![key.clone()] } else { Vec::new() }
+    }
+
+    fn all(&self, view: &View) -> Vec<WorkKey> {
+        view.list(&SECRETS, None).filter(|secret| is_token(secret)).map(|secret| secret.key.clone()).collect()
+    }
+
+    fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
+        let Some(object) = view.get(key) else { return forget(view, key) };
+        let mut plan = Plan::none();
+        if !is_token(object) || object.meta.deleting {
+            return plan;
+        }
+        let Ok(secret) = serde_json::from_slice::<Value>(&object.json) else { return plan };
+        let (name, uid) = (annotation(&secret, ACCOUNT_NAME), annotation(&secret, ACCOUNT_UID).unwrap_or(""));
+        let account = view.get(&Key::new(&SERVICE_ACCOUNTS, key.namespace(), name.unwrap_or("")));
+        let Some(account) = account.filter(|account| uid.is_empty() || *account.meta.uid == *uid) else {
+            // One that is not in the index was stored when these Secrets held whatever people put there: an upgrade deletes none.
+            if object.meta.index.iter().any(|(index, _)| **index == *OF_ACCOUNT) {
+                plan.push(Action::delete_seen(object));
+            }
+            return plan;
+        };
+        let held = |entry: &str| secret.at("data").get(entry).and_then(Value::as_str).unwrap_or("");
+        let mut data = Map::new();
+        let ca = STANDARD.encode(&self.ca_pem);
+        if held("ca.crt") != ca {
+            data.insert("ca.crt".to_owned(), ca.into());
+        }
+        if held("namespace").is_empty() {
+            data.insert("namespace".to_owned(), STANDARD.encode(key.namespace()).into());
+        }
+        if held("token").is_empty() {
+            let Some(token) = (self.sign)(account, key.name()) else {
+                plan.requeue(WITHOUT_KEY);
+                return plan;
+            };
+            data.insert("token".to_owned(), STANDARD.encode(token).into());
+        }
+        if !data.is_empty() {
+            let metadata = json!({ "annotations": { ACCOUNT_UID: &*account.meta.uid } });
+            plan.push(Action::patch(object, json!({ "metadata": metadata, "data": data })));
+        }
+        plan
+    }
+}
+
+/// Takes a token Secret that is gone out of the accounts that list it.
+fn forget(view: &View, gone: &Key) -> Plan {
+    let mut plan = Plan::none();
+    for object in view.list(&SERVICE_ACCOUNTS, Some(gone.namespace())) {
+        let Some(account) = objects::decode::<ServiceAccount>(object) else { continue };
+        let listed = account.secrets.as_deref().unwrap_or_default();
+        let kept: Vec<_> = listed.iter().filter(|secret| secret.name.as_deref() != Some(gone.name())).collect();
+        if kept.len() < listed.len() {
+            plan.push(Action::patch(object, json!({ "secrets": kept })));
+        }
+    }
+    plan
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::testing::Cluster;
+    use raftsman_state::{Meta, Op, Txn};
+
+    fn controller(ca: &str) -> TokenSecrets {
+        let sign = |account: &Object, secret: &str| Some(format!("{} {secret}", account.meta.uid));
+        TokenSecrets { ca_pem: ca.to_owned(), sign: Arc::new(sign) }
+    }
+
+    fn account(cluster: &mut Cluster, uid: &str) -> Key {
+        let metadata = json!({ "name": "ci", "namespace": "a", "uid": uid });
+        let secrets = json!([{ "name": "t" }, { "name": "other" }]);
+        let account = json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata, "secrets": secrets });
+        cluster.put(account).key.clone()
+    }
+
+    fn secret(cluster: &mut Cluster, name: &str, kind: &str) -> Arc<Object> {
+        let metadata = json!({ "name": name, "namespace": "a", "annotations": { ACCOUNT_NAME: "ci" } });
+        cluster.put(json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": kind }))
+    }
+
+    #[test]
+    fn filled_once_and_kept_true() {
+        let mut cluster = Cluster::default();
+        account(&mut cluster, "first");
+        let key = secret(&mut cluster, "t", TYPE).key.clone();
+        let opaque = secret(&mut cluster, "o", "Opaque").key.clone();
+        let keyless = TokenSecrets { sign: Arc::new(|_, _| None), ..controller("one") };
+        let waits = cluster.step(&keyless, &key);
+        assert!(waits.is_empty() && waits.requeue_after.is_some());
+        let data = |cluster: &Cluster| {
+            ["token", "ca.crt", "namespace"].map(|entry| {
+                String::from_utf8(STANDARD.decode(cluster.json(&key)["data"][entry].as_str().unwrap()).unwrap())
+                    .unwrap()
+            })
+        };
+        cluster.settle(&[&controller("one")]);
+        assert_eq!(data(&cluster), ["first t", "one", "a"]);
+        assert_eq!(annotation(&cluster.json(&key), ACCOUNT_UID), Some("first"));
+        cluster.settle(&[&TokenSecrets { sign: Arc::new(|_, _| Some("new".to_owned())), ..controller("two") }]);
+        assert_eq!(data(&cluster), ["first t", "two", "a"]);
+        assert!(!cluster.json(&opaque).has("data"));
+    }
+
+    #[test]
+    fn it_goes_with_its_account_though_another_has_taken_the_name() {
+        let (mut cluster, tokens) = (Cluster::default(), controller("ca"));
+        let first = account(&mut cluster, "first");
+        let key = secret(&mut cluster, "t", TYPE).key.clone();
+        cluster.settle(&[&tokens]);
+        let object = cluster.view().get(&first).unwrap().clone();
+        cluster.remove(&first);
+        account(&mut cluster, "second");
+        let deletion = Change { revision: 0, object, previous: None, deleted: true };
+        assert_eq!(tokens.wants(&deletion, &cluster.view()), std::slice::from_ref(&key));
+        cluster.step(&tokens, &key);
+        assert!(cluster.view().get(&key).is_none());
+        cluster.step(&tokens, &key);
+        assert_eq!(cluster.json(&first)["secrets"], json!([{ "name": "other" }]));
+    }
+
+    #[test]
+    fn without_an_account_it_is_deleted_unless_an_earlier_version_stored_it() {
+        let mut cluster = Cluster::default();
+        secret(&mut cluster, "new", TYPE);
+        let old = secret(&mut cluster, "old", TYPE);
+        let meta = Arc::new(Meta { index: Vec::new(), ..Meta::clone(&old.meta) });
+        let put = Op::Put { key: old.key.clone(), meta, body: old.body() };
+        cluster.state.apply(1, &Txn { ops: vec![put], ..Txn::default() });
+        cluster.settle(&[&controller("ca")]);
+        assert_eq!(objects::keys(&cluster.view(), &SECRETS), std::slice::from_ref(&old.key));
+    }
+}
