@@ -1,0 +1,33 @@
+//! What the API does with an object once its body is read.
+
+use raftsman_api::kind::{Moment, Strategy};
+use raftsman_api::value::At;
+use raftsman_api::{managed_fields, metadata, registry};
+use serde_json::Value;
+
+pub(crate) const NOW: &str = "2030-01-01T00:00:00Z";
+
+pub(crate) fn kind_of(object: &Value) -> Option<&'static dyn Strategy> {
+    let version = object.text("apiVersion");
+    let (group, version) = version.rsplit_once('/').unwrap_or(("", version));
+    registry::by_kind(group, version, object.text("kind")).map(|kind| &**kind)
+}
+
+/// Creates an object of the kind that it names; what is accepted can be read again and shown in every form.
+pub(crate) fn create(sent: Value) -> Option<Value> {
+    let kind = kind_of(&sent)?;
+    let mut object = kind.decode(sent).ok()?.object;
+    kind.default(&mut object);
+    managed_fields::update(kind, &mut object, None, "creator", "", NOW);
+    kind.prepare_create(&mut object, &Moment { now: NOW.to_owned() });
+    let mut causes = metadata::validate(&object, kind.info());
+    causes.extend(kind.validate(&object));
+    if !causes.is_empty() {
+        return None;
+    }
+    let _ = (kind.warnings(&object), kind.fields(&object), kind.index(&object));
+    assert_eq!(kind.cells(&object, NOW).len(), kind.columns().len());
+    assert!(kind.decode(object.clone()).is_ok(), "accepted once and not again: {object}");
+    assert!(crate::protobuf::body(object.to_string().as_bytes()).is_some(), "accepted without a protobuf: {object}");
+    Some(object)
+}

@@ -1,0 +1,26 @@
+//! SPDY, as clients speak it after an upgrade.
+
+#[path = "../../../src/apiserver/stream/spdy/dictionary.rs"]
+mod dictionary;
+#[path = "../../../src/apiserver/stream/spdy/frame.rs"]
+mod frame;
+#[path = "../../../src/apiserver/stream/spdy/headers.rs"]
+mod headers;
+
+use frame::Frame;
+use futures::FutureExt as _;
+
+/// All that comes over a connection; says whether it opened a stream.
+pub fn spdy(mut data: &[u8]) -> bool {
+    let (mut headers, mut opened) = (headers::Reader::new(), false);
+    // Bytes in memory are never waited for.
+    while let Ok(frame) = frame::read(&mut data).now_or_never().unwrap() {
+        if let Frame::Open { block, .. } = frame {
+            if headers.read(&block).is_err() {
+                break;
+            }
+            opened = true;
+        }
+    }
+    opened
+}
