@@ -2,13 +2,18 @@
 
 use super::Target;
 use super::plan::Draft;
+use memchr::memmem::Finder;
 use raftsman_api::kind::Strategy;
 use raftsman_api::meta;
 use raftsman_api::status::Status;
 use raftsman_api::value::{At, DEEPEST, depth_within};
 use raftsman_state::{Body, Meta, Owner};
 use serde_json::Value;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+
+/// serde_json reads a map that begins with this key as the JSON in its value, or not at all.
+const RESERVED: &str = "$serde_json::private::RawValue";
+static MISREAD: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(&format!("{{\"{RESERVED}\":")).into_owned());
 
 /// An object ready for the store, under the target's key.
 ///
@@ -19,13 +24,19 @@ pub(super) fn draft(target: &Target, object: &Value) -> Result<Draft, Status> {
         let message = format!("the object must not be nested more than {DEEPEST} levels deep");
         return Err(Status::new(422, "Invalid", message));
     }
-    let failed = |error: serde_json::Error| Status::internal(format!("{target:?} cannot be written as JSON: {error}"));
+    let written = |object: &Value| match body(object) {
+        Ok(body) if MISREAD.find(&body.json).is_some() => {
+            Err(Status::new(422, "Invalid", format!("no field of the object may be named {RESERVED:?}")))
+        }
+        Ok(body) => Ok(body),
+        Err(error) => Err(Status::internal(format!("{target:?} cannot be written as JSON: {error}"))),
+    };
     let Some(stored) = target.kind.stored_as() else {
         let meta = extract(&*target.kind, object);
-        return Ok(Draft { key: target.key(), meta: Arc::new(meta), body: body(object).map_err(failed)? });
+        return Ok(Draft { key: target.key(), meta: Arc::new(meta), body: written(object)? });
     };
     let object = target.kind.to_stored(object.clone());
-    Ok(Draft { key: target.key(), meta: Arc::new(extract(stored, &object)), body: body(&object).map_err(failed)? })
+    Ok(Draft { key: target.key(), meta: Arc::new(extract(stored, &object)), body: written(&object)? })
 }
 
 /// What must be known of an object without decoding it.
@@ -106,6 +117,10 @@ mod tests {
         let nested = |levels| (0..levels).fold(json!({}), |inner, _| json!({ "metadata": inner }));
         assert!(draft(&target, &nested(DEEPEST - 1)).is_ok());
         assert_eq!(draft(&target, &nested(DEEPEST)).unwrap_err().code, 422);
+        let reserved = json!({ "spec": { RESERVED: 1 } });
+        assert!(serde_json::from_str::<Value>(&reserved.to_string()).is_err());
+        assert_eq!(draft(&target, &reserved).unwrap_err().code, 422);
+        assert!(draft(&target, &json!({ "data": { "text": reserved.to_string() } })).is_ok());
     }
 
     #[test]
