@@ -106,11 +106,7 @@ impl Kind for ResourceSlice {
         let driver = object.text("spec.driver");
         let told =
             || format!("spec.driver: driver names should be lowercase; \"{driver}\" contains uppercase characters");
-        (driver.to_lowercase() != driver).then(told).into_iter().collect()
-    }
-
-    fn warnings(object: &Value) -> Vec<String> {
-        warnings::slice(object)
+        (driver.to_lowercase() != driver).then(told).into_iter().chain(warnings::slice(object)).collect()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
