@@ -93,7 +93,10 @@ impl Devices {
             None => {
                 work.insert(uid.clone(), Work::Preparing { again: false });
                 let devices = Arc::clone(self);
-                tokio::spawn(async move { done(devices.attempt(&uid, &claims).await) });
+                tokio::spawn(async move {
+                    let outcome = devices.attempt(&uid, &claims).await;
+                    done(outcome);
+                });
             }
         }
         Ok(false)
