@@ -5,7 +5,6 @@ use crate::{Action, Controller, Now, Plan, WorkKey};
 use ipnet::IpNet;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use raftsman_api::time;
 use raftsman_state::{Change, Object, View};
 use serde_json::json;
 use std::net::IpAddr;

@@ -14,7 +14,7 @@ use raftsman_api::disruption::{self, Verdict};
 use raftsman_api::kind::Subresource;
 use raftsman_api::status::Status;
 use raftsman_api::time;
-use raftsman_api::value::{At, set};
+use raftsman_api::value::set;
 use raftsman_state::{Object, Resource};
 use serde_json::{Value, json};
 use std::sync::Arc;
