@@ -67,7 +67,9 @@ fn run(
         (user.uid(), user.gid()),
         &report,
     )?;
-    let executor = PodExecutor { users: users.map(|users| users.namespace.as_raw_fd()), ..executor };
+    let proc = fs::File::open("/proc")?;
+    let executor =
+        PodExecutor { users: users.map(|users| (users.namespace.as_raw_fd(), proc.as_raw_fd())), ..executor };
     if users.is_some() {
         stage::make_places()?;
     }

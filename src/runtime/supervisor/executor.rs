@@ -11,13 +11,15 @@ use crate::supervisor::working_dir;
 use libcontainer::oci_spec::runtime::{LinuxCapabilities, Spec};
 use libcontainer::syscall::syscall::create_syscall;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
+use nix::fcntl::{OFlag, openat};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sys::stat::Mode;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::ffi::CString;
 use std::fs;
-use std::io;
-use std::os::fd::RawFd;
+use std::io::{self, Write as _};
+use std::os::fd::{FromRawFd as _, RawFd};
 use std::path::Path;
 
 /// Where devices are.
@@ -56,8 +58,8 @@ pub(crate) struct PodExecutor {
     pub owner: (u32, u32),
     /// It is the container's first process: nobody has seen its mounts yet.
     pub first: bool,
-    /// A user namespace to enter: libcontainer leaves a command in the host's.
-    pub users: Option<RawFd>,
+    /// A user namespace to enter, for libcontainer leaves a command in the host's, and the host's `/proc`.
+    pub users: Option<(RawFd, RawFd)>,
     /// A failure is written here; a start closes it.
     pub report: RawFd,
 }
@@ -107,8 +109,14 @@ impl PodExecutor {
             // So that the user may open /dev/stdout again. Devices such as /dev/null keep their owner.
             own_stream(stream, self.owner);
         }
-        let _ = fs::write("/proc/self/oom_score_adj", self.oom_score_adj.to_string());
-        if let Some(users) = self.users {
+        // With the host's capabilities nothing is written by a path that a pod's own root may have mounted over.
+        let proc = self.users.map(|(_, proc)| proc);
+        let path = if proc.is_some() { "self/oom_score_adj" } else { "/proc/self/oom_score_adj" };
+        if let Ok(file) = openat(proc, path, OFlag::O_WRONLY | OFlag::O_CLOEXEC, Mode::empty()) {
+            // SAFETY: the descriptor was just returned to us.
+            let _ = unsafe { fs::File::from_raw_fd(file) }.write_all(self.oom_score_adj.to_string().as_bytes());
+        }
+        if let Some((users, _)) = self.users {
             // SAFETY: plain integers; the descriptor is open.
             nix::errno::Errno::result(unsafe { libc::setns(users, libc::CLONE_NEWUSER) })
                 .map_err(|error| StartFailure::new(format!("the pod's user namespace cannot be entered: {error}")))?;
