@@ -18,7 +18,6 @@ const CONTROLLER: &str = "endpoint-controller";
 const HEADLESS: &str = "service.kubernetes.io/headless";
 
 /// The controller of Endpoints.
-#[derive(Default)]
 pub struct Endpoints {
     pub(super) members: Arc<Selected>,
 }

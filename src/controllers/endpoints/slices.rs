@@ -20,7 +20,6 @@ const HEADLESS: &str = "service.kubernetes.io/headless";
 const MOST: usize = 100;
 
 /// The controller of EndpointSlices.
-#[derive(Default)]
 pub struct EndpointSlices {
     pub(super) members: Arc<Selected>,
 }

@@ -134,10 +134,10 @@ fn slices_are_full_before_there_is_another_and_stay_as_they_are() {
     sizes.sort_unstable();
     assert_eq!(sizes, [30, 100, 100]);
     cluster.put(pod(7, false));
-    let plan = cluster.step(&EndpointSlices::default(), &key);
+    let plan = cluster.step(&of_services().1, &key);
     assert_eq!(plan.actions().count(), 1, "one endpoint changes one slice: {plan}");
     cluster.put(pod(240, true));
-    let plan = cluster.step(&EndpointSlices::default(), &key);
+    let plan = cluster.step(&of_services().1, &key);
     assert_eq!(plan.actions().count(), 1, "a new one goes where there is room: {plan}");
     for number in 1..=240 {
         cluster.remove(&Key::new(&PODS, "x", &format!("p{number:03}")));
@@ -194,7 +194,7 @@ fn only_changes_that_matter_wake_services() {
     let mut cluster = Cluster::default();
     let key = cluster.put(service(|_| {})).key.clone();
     let pod_key = cluster.put(pod(1, false)).key.clone();
-    let controller = EndpointSlices::default();
+    let controller = of_services().1;
     let wakes = |cluster: &Cluster| {
         let view = cluster.view();
         let last = view.changes_after(&PODS, 0).unwrap().last().unwrap().clone();

@@ -155,7 +155,7 @@ async fn a_new_pod_wakes_no_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_network_hears_of_the_service_that_changed_and_of_no_other() {
-    let mut bench = Bench::new();
+    let bench = Bench::new();
     let master = bench.master().await;
     node(&master);
     let service = |number: usize| {
