@@ -215,8 +215,8 @@ impl Hands<'_> {
     /// # Errors
     /// It could not be undone.
     pub async fn mend(&self, hit: &Hit, elsewhere: Option<Struck>) -> anyhow::Result<()> {
-        if let Some(struck) = elsewhere {
-            return struck.end().await;
+        if let (Reach::Via(via), Some(struck)) = (self.reach, elsewhere) {
+            return via.over(struck, PATIENCE).await;
         }
         match hit {
             Hit::Process(host) | Hit::Host(host) => {

@@ -78,7 +78,7 @@ impl Via {
             }
         }
         for host in via.addresses.keys() {
-            via.strike(host, Blow::Check, Duration::ZERO).await?.end().await?;
+            via.check(host).await?;
         }
         Ok(via)
     }
@@ -114,18 +114,20 @@ impl Via {
         Ok(struck)
     }
 
+    /// Until a fault has ended and its host has a process again. Its Node would not tell: that stays Ready for some seconds.
+    pub async fn over(&self, struck: Struck, patience: Duration) -> anyhow::Result<()> {
+        let host = struck.host.clone();
+        struck.end().await?;
+        eventually(patience, async || self.check(&host).await).await
+    }
+
     /// Until all masters and nodes are ready.
     pub async fn whole(&self, api: &Cluster, patience: Duration) -> anyhow::Result<()> {
-        let begun = Instant::now();
-        while let Err(error) = self.ready(api).await {
-            ensure!(
-                begun.elapsed() < patience,
-                "after {} s: {error:#}; does a service manager start it again?",
-                patience.as_secs()
-            );
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        Ok(())
+        eventually(patience, async || self.ready(api).await).await
+    }
+
+    async fn check(&self, host: &str) -> anyhow::Result<()> {
+        self.strike(host, Blow::Check, Duration::ZERO).await?.end().await
     }
 
     async fn ready(&self, api: &Cluster) -> anyhow::Result<()> {
@@ -141,9 +143,18 @@ impl Via {
     }
 }
 
+async fn eventually(patience: Duration, holds: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let begun = Instant::now();
+    while let Err(error) = holds().await {
+        let seconds = patience.as_secs();
+        ensure!(begun.elapsed() < patience, "after {seconds} s: {error:#}; does a service manager start it again?");
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    Ok(())
+}
+
 impl Struck {
-    /// Until it has ended.
-    pub async fn end(self) -> anyhow::Result<()> {
+    async fn end(self) -> anyhow::Result<()> {
         let Self { host, command, length } = self;
         let ended = tokio::time::timeout(length + PATIENCE, command.wait_with_output()).await;
         let output = ended.with_context(|| format!("host {host} is not heard of again"))??;
