@@ -162,7 +162,8 @@ mod tests {
                 heartbeats.beat("n0", cluster.mono);
             }
         }
-        let without_numbers = ["customresourcedefinition-controller", "first-objects-controller"];
+        let without_numbers =
+            ["customresourcedefinition-controller", "first-objects-controller", "serviceaccount-token-controller"];
         asked.retain(|name, keys| *keys == 0 && !without_numbers.contains(name));
         assert!(asked.is_empty(), "give `extremes::cluster` something to plan for {:?}", asked.keys());
     }

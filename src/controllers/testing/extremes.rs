@@ -156,6 +156,7 @@ pub fn cluster(seed: u64) -> Cluster {
     volumes(dice, &mut cluster);
     placement::choosy_pods(dice, &mut cluster);
     placement::driven_volumes(dice, &mut cluster);
+    placement::devices(dice, &mut cluster);
     upkeep::addresses(dice, &mut cluster);
     upkeep::passing(dice, &mut cluster);
     cluster

@@ -118,3 +118,31 @@ pub fn driven_volumes(dice: &mut Dice, cluster: &mut Cluster) {
         );
     }
 }
+
+/// A pool of devices, a claim for any number of them, and its pod.
+pub fn devices(dice: &mut Dice, cluster: &mut Cluster) {
+    let object = |kind: &str, metadata: Value, spec: Value| json!({"apiVersion": "resource.k8s.io/v1", "kind": kind, "metadata": metadata, "spec": spec});
+    cluster.put(object("DeviceClass", json!({"name": "any"}), json!({})));
+    let device = json!({"name": "d", "attributes": {"numa": {"int": 0}}, "capacity": {"memory": {"value": "1"}}});
+    let pool = json!({"name": "p", "generation": 1, "resourceSliceCount": 1});
+    let slice = json!({"driver": "devices.example.com", "nodeName": "n0", "pool": pool, "devices": [device]});
+    cluster.put(dice.vary(
+        object("ResourceSlice", json!({"name": "p"}), slice),
+        &[
+            ("/spec/pool/generation", Dice::count),
+            ("/spec/pool/resourceSliceCount", Dice::count),
+            ("/spec/devices/0/attributes/numa/int", Dice::count),
+            ("/spec/devices/0/capacity/memory/value", Dice::quantity),
+        ],
+    ));
+    let request =
+        json!({"name": "r", "exactly": {"deviceClassName": "any", "allocationMode": "ExactCount", "count": 1}});
+    let claim =
+        object("ResourceClaim", json!({"name": "d", "namespace": "x"}), json!({"devices": {"requests": [request]}}));
+    cluster.put(dice.vary(claim, &[("/spec/devices/requests/0/exactly/count", Dice::count)]));
+    let mut spec = template("computes", "i")["spec"].take();
+    spec["resourceClaims"] = json!([{"name": "d", "resourceClaimName": "d"}]);
+    cluster.put(
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "computes", "namespace": "x"}, "spec": spec}),
+    );
+}
