@@ -1,6 +1,6 @@
 //! The agent: everything above, put together.
 
-use crate::contain::{Again, blocking, caught};
+use crate::contain::{Again, blocking, caught, keep};
 use crate::error::AgentError;
 use crate::facts::{Machine, node_object, say_drivers, say_leaving, say_pressure, say_reach, say_unavailable, says};
 use crate::images::{Collector, NodePeers, registries};
@@ -243,9 +243,13 @@ impl Agent {
                 again.pause().await;
             }
         });
-        tasks.spawn(tell_drivers(Arc::clone(&shared)));
+        let all = Arc::clone(&shared);
+        tasks.spawn(keep(String::new(), "telling the masters of drivers", move || tell_drivers(Arc::clone(&all))));
         let (devices, told) = (Arc::clone(&shared.volumes.drivers.devices), Arc::clone(&shared.outbox));
-        tasks.spawn(async move { devices.plugins.report(|drivers| told.device_drivers(drivers)).await });
+        tasks.spawn(keep(String::new(), "telling the masters of drivers of devices", move || {
+            let (devices, told) = (Arc::clone(&devices), Arc::clone(&told));
+            async move { devices.plugins.report(|drivers| told.device_drivers(drivers)).await }
+        }));
         let (watch, leaving) = (Watch { shared: Arc::clone(&shared), tell: teller.clone() }, Arc::clone(&shared));
         tasks.spawn(async move {
             let mut again = Again::new();

@@ -25,7 +25,9 @@ impl Worker {
         if self.attended.is_none() && volumes::has_drivers(&wanted.pod, &self.shared.world.read()) {
             let (shared, tokens, news) =
                 (Arc::clone(&self.shared), Arc::clone(&self.tokens), Arc::clone(&self.touched));
-            let attend = attend(shared, Arc::clone(&wanted.pod), tokens, news);
+            let pod = Arc::clone(&wanted.pod);
+            let attend = move || attend(Arc::clone(&shared), Arc::clone(&pod), Arc::clone(&tokens), Arc::clone(&news));
+            let attend = crate::contain::keep(crate::plan::full_name(&wanted.pod), "attending to its volumes", attend);
             self.attended = Some(AbortOnDropHandle::new(tokio::spawn(attend)));
         }
     }
