@@ -43,13 +43,22 @@ struct Askers {
 }
 
 impl Askers {
-    /// Visits the sets in which the owner of a selector stands.
+    /// Visits the sets in which the owner of a selector stands. Those that are left empty go.
     fn each_place(&mut self, selector: &Selector, mut visit: impl FnMut(&mut BTreeSet<Key>)) {
         let Some(asked) = selector.requirements().iter().find(|asked| asked.operator == Operator::In) else {
             return visit(&mut self.others);
         };
         let values = self.by_label.entry(asked.key.clone()).or_default();
-        asked.values.iter().for_each(|value| visit(values.entry(value.clone()).or_default()));
+        for value in &asked.values {
+            let place = values.entry(value.clone()).or_default();
+            visit(place);
+            if place.is_empty() {
+                values.remove(value);
+            }
+        }
+        if values.is_empty() {
+            self.by_label.remove(&asked.key);
+        }
     }
 }
 
@@ -143,6 +152,9 @@ impl Known {
             askers.each_place(&old.selector, |place| {
                 place.remove(key);
             });
+            if askers.by_label.is_empty() && askers.others.is_empty() {
+                self.namespaces.remove(key.namespace());
+            }
         }
         if let Some(selector) = selector {
             let pods = view.list(&PODS, Some(key.namespace())).filter(|pod| matches(&selector, pod));
@@ -225,6 +237,9 @@ mod tests {
                     prop_assert_eq!(selected.by(&view, std::iter::once(pod)), all.map(|budget| budget.key.clone()).collect::<Vec<_>>());
                 }
             }
+            (0..5).for_each(|number| cluster.remove(&Key::new(&BUDGETS, "x", &number.to_string())));
+            selected.by(&cluster.view(), std::iter::empty());
+            prop_assert!(selected.known.lock().namespaces.is_empty(), "something is kept of selectors that are gone");
         }
     }
 }

@@ -171,7 +171,8 @@ pub struct HistoryLimits {
     pub events: usize,
     /// Bytes of Events.
     pub event_bytes: u64,
-    /// Bytes of all resources together, however many kinds people add. The longest histories give way.
+    /// Bytes of all resources together, however many kinds people add. The longest histories give way; those of
+    /// pods, nodes, Services and Endpoints keep a sixteenth of this each.
     pub all_bytes: u64,
 }
 

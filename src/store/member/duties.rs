@@ -132,7 +132,7 @@ fn plan_compaction(view: &View, limits: HistoryLimits, term: u64) -> Option<Txn>
                 "events" => (limits.events, limits.event_bytes),
                 _ => (limits.changes, limits.bytes),
             };
-            let bytes = bytes.min(share);
+            let bytes = bytes.min(if is_busy(resource) { share.max(limits.all_bytes / 16) } else { share });
             let due = table.history_len() > changes + changes / 10 || table.history_bytes() > bytes + bytes / 10;
             due.then_some((resource, table, changes, bytes))
         })
@@ -146,6 +146,11 @@ fn plan_compaction(view: &View, limits: HistoryLimits, term: u64) -> Option<Txn>
         })
         .collect();
     (!ops.is_empty()).then(|| Txn { compares: vec![Compare::Term(term)], ops, origin: None })
+}
+
+/// What every cluster watches all the time. However many other kinds there are, watches of these can go on.
+fn is_busy(resource: &Resource) -> bool {
+    resource.group().is_empty() && matches!(resource.plural(), "pods" | "nodes" | "services" | "endpoints")
 }
 
 /// The bytes that no history may exceed if all together are to have no more than `all`: what short ones leave goes to the others.
@@ -247,7 +252,7 @@ mod tests {
             let ops = vec![Op::Put { key, meta: Arc::new(Meta::default()), body }; times];
             state.apply(1, &Txn { ops, ..Txn::default() });
         };
-        put("pods", 3);
+        put("secrets", 3);
         (0..10).for_each(|kind| put(&format!("example.com/kind{kind}"), 20));
         let limits = HistoryLimits { all_bytes: 100_000, ..HistoryLimits::default() };
         let txn = plan_compaction(&state.view(), limits, 1).unwrap();
@@ -255,8 +260,17 @@ mod tests {
         let view = state.view();
         let held: u64 = view.tables().map(|(_, table)| table.history_bytes()).sum();
         assert!((80_000..=100_000).contains(&held), "{held}");
-        assert_eq!(view.table(&Resource::from("pods")).unwrap().history_len(), 3);
+        assert_eq!(view.table(&Resource::from("secrets")).unwrap().history_len(), 3);
         assert_eq!(plan_compaction(&view, limits, 1), None);
+        // A share is less than one change now, and pods keep theirs.
+        for resource in (10..100).map(|kind| format!("example.com/kind{kind}")).chain(vec!["pods".to_owned(); 4]) {
+            let (key, body) = (Key::new(&Resource::from(resource.as_str()), "a", "b"), Body::plain("x".repeat(1000)));
+            state
+                .apply(1, &Txn { ops: vec![Op::Put { key, meta: Arc::new(Meta::default()), body }], ..Txn::default() });
+        }
+        let txn = plan_compaction(&state.view(), limits, 1).unwrap();
+        state.apply(1, &txn);
+        assert_eq!(state.view().table(&Resource::from("pods")).unwrap().history_len(), 4);
     }
 
     #[test]
