@@ -2,6 +2,7 @@
 
 mod affinity;
 mod alike;
+mod app_armor;
 mod cells;
 mod container;
 mod defaults;
@@ -117,6 +118,7 @@ impl Kind for Pod {
         };
         causes.extend(validate_spec(&made, "spec"));
         causes.extend(chosen_fencing(object));
+        causes.extend(app_armor::validate(object));
         causes.extend(deletion_cost(object));
         if spec.node_name.is_some() && spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty()) {
             let detail = "cannot be set until all schedulingGates have been cleared";
@@ -134,7 +136,7 @@ impl Kind for Pod {
     }
 
     fn validate_update(object: &core::Pod, old: &core::Pod, part: Option<Subresource>) -> Vec<Cause> {
-        update::validate(object, old, part)
+        [update::validate(object, old, part), app_armor::validate_update(object, old)].concat()
     }
 
     fn warnings(object: &Value) -> Vec<String> {
