@@ -19,6 +19,10 @@ const OWNER: &str = "kubelet";
 pub(crate) fn allocate(config: &PodsConfig, uid: &str) -> Result<u32, RuntimeError> {
     let mut taken = BTreeSet::new();
     for other in status::uids(config)? {
+        // Nothing of it is left but records and logs, which are root's.
+        if status::release_of(&config.pod(&other)).is_some_and(|release| release.whole) {
+            continue;
+        }
         match status::record_of(&config.pod(&other), &other) {
             Ok(record) => taken.extend(record.first_id),
             Err(RuntimeError::NotFound(_)) => {}

@@ -176,6 +176,11 @@ pub(crate) fn record_of(paths: &PodPaths, uid: &str) -> Result<PodRecord, Runtim
     found.ok_or_else(|| RuntimeError::NotFound(format!("pod {uid}")))
 }
 
+/// How far a pod was released, if it was.
+pub(crate) fn release_of(paths: &PodPaths) -> Option<Released> {
+    record::read(&paths.released()).ok().flatten()
+}
+
 /// Who supervises a pod.
 pub(crate) fn processes(paths: &PodPaths) -> Option<Processes> {
     record::read(&paths.file(PROCESS_FILE)).ok().flatten()
@@ -207,7 +212,7 @@ pub(crate) fn newest(paths: &PodPaths, name: &str) -> Option<Found> {
 pub(crate) fn pod(config: &PodsConfig, uid: &str) -> Result<PodStatus, RuntimeError> {
     let paths = config.pod(uid);
     let record = record_of(&paths, uid)?;
-    let release: Option<Released> = record::read(&paths.released()).ok().flatten();
+    let release = release_of(&paths);
     let (over, released) = (release.is_some(), release.is_some_and(|release| release.whole));
     let ready = !over && processes(&paths).is_some_and(|processes| pidfd::is_alive(processes.supervisor));
     let root: Option<RootRecord> = record::read(&paths.root()).ok().flatten();

@@ -11,7 +11,7 @@ use crate::sys;
 use nix::sched::{CloneFlags, setns, unshare};
 use std::fs::{self, File, Permissions};
 use std::io;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{FileTypeExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 /// Where the root file system is laid out.
@@ -85,7 +85,9 @@ fn mount_root(directory: &Path, layers: &[PathBuf], users: &Users) -> io::Result
 
 fn lay_out(staged: &Staged, users: &Users) -> io::Result<()> {
     let tree = sys::clone_tree(&staged.source)?;
-    if let Some(what) = &staged.mapped {
+    let kind = File::from(tree.try_clone()?).metadata()?.file_type();
+    // A device keeps its owner, as with runc: it is of use to the pod if every user of the host may open it.
+    if let Some(what) = staged.mapped.as_ref().filter(|_| !kind.is_char_device() && !kind.is_block_device()) {
         sys::map_ids(&tree, &users.namespace).map_err(|error| {
             io::Error::other(format!(
                 "{what} ({}) cannot be mounted with mapped ids, as hostUsers: false needs: {error}; its file system or \
@@ -98,7 +100,7 @@ fn lay_out(staged: &Staged, users: &Users) -> io::Result<()> {
         // What is read-only before the container's namespace is made, its root cannot make writable.
         sys::make_read_only(&tree, staged.all_read_only)?;
     }
-    match File::from(tree.try_clone()?).metadata()?.is_dir() {
+    match kind.is_dir() {
         true => fs::create_dir(&staged.at)?,
         false => drop(File::create(&staged.at)?),
     }

@@ -129,5 +129,9 @@ async fn proc_is_unmasked_on_request_and_what_cannot_be_mapped_waits() {
     let says = |why: &str| why.contains("the volume at /host (/proc) cannot be mounted with mapped ids");
     assert!(matches!(&error, RuntimeError::Transient(why) if says(why)), "{error}");
     assert!(pods.pod("a").await.unwrap().containers.iter().all(|run| run.name != "waits"), "it counts as no run");
-    once(&pods, &ContainerSpec { mounts: Vec::new(), ..spec }).await;
+    let mounts = vec![mount(Path::new("/dev/zero"), "/dev/given", false)];
+    assert_eq!(
+        once(&pods, &ContainerSpec { mounts, ..machine.shell("waits", "head -c 3 /dev/given | wc -c") }).await,
+        "3\n"
+    );
 }
