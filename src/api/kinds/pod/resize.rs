@@ -47,6 +47,9 @@ pub fn validate(new: &Pod, old: &Pod) -> Vec<Cause> {
 fn container(new: &Container, old: &Container, path: &str) -> Vec<Cause> {
     let (new, old) = (new.resources.clone().unwrap_or_default(), old.resources.clone().unwrap_or_default());
     let mut causes = Vec::new();
+    if new.claims.iter().flatten().ne(old.claims.iter().flatten()) {
+        causes.push(Cause::forbidden("spec", "only cpu and memory resources are mutable"));
+    }
     for (field, new, old) in [("limits", &new.limits, &old.limits), ("requests", &new.requests, &old.requests)] {
         let (new, old) = (new.clone().unwrap_or_default(), old.clone().unwrap_or_default());
         if old.keys().any(|name| MUTABLE.contains(&name.as_str()) && !new.contains_key(name)) {

@@ -45,6 +45,7 @@ pub fn validate_spec(spec: &PodSpec, path: &str) -> Vec<Cause> {
     causes.extend(one_of(&format!("{path}.restartPolicy"), &spec.restart_policy, &["Always", "OnFailure", "Never"]));
     causes.extend(dns(spec, path));
     causes.extend(super::users::validate(spec, path));
+    causes.extend(super::claims::validate(spec, path));
     if let Some(deadline) = spec.active_deadline_seconds
         && !(1..=i64::from(i32::MAX)).contains(&deadline)
     {
