@@ -16,9 +16,13 @@ use std::sync::Arc;
 /// The controller of such claims. Its keys are claims, and pods that have some.
 pub struct DeviceClaims;
 
-/// The pod will never again use a device.
+/// The pod will never again use a device. Its node may tell a final phase while containers are still being stopped.
 fn is_done(pod: &Pod) -> bool {
-    pods::is_terminal(pod) || pods::is_deleting(pod) && pods::node_name(pod).is_none()
+    let lists = pod.status.iter().flat_map(|status| {
+        [&status.container_statuses, &status.init_container_statuses, &status.ephemeral_container_statuses]
+    });
+    let runs = lists.flatten().flatten().any(|one| one.state.as_ref().is_some_and(|state| state.running.is_some()));
+    pods::is_terminal(pod) && !runs || pods::is_deleting(pod) && pods::node_name(pod).is_none()
 }
 
 /// The pods that name a claim or a template.

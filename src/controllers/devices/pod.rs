@@ -1,6 +1,6 @@
 //! What a pod needs: a claim for each of its templates, and a place among the users of those that have their devices.
 
-use super::{is_done, owned};
+use super::owned;
 use crate::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES};
 use crate::{Action, Key, Now, Plan, pods};
 use k8s_openapi::api::core::v1::{Pod, PodResourceClaimStatus};
@@ -13,7 +13,7 @@ use serde_json::json;
 pub(super) fn plan(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::none();
     let Some((object, pod)) = objects::get::<Pod>(view, key) else { return plan };
-    if object.meta.deleting || is_done(&pod) {
+    if object.meta.deleting || pods::is_terminal(&pod) {
         return plan;
     }
     let held = pod.status.as_ref().and_then(|status| status.resource_claim_statuses.clone()).unwrap_or_default();

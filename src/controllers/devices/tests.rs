@@ -86,7 +86,12 @@ fn a_shared_claim_keeps_its_devices_until_its_last_pod_has_ended() {
     cluster.settle(&[&DeviceClaims]);
     assert_eq!(users(&cluster, &claim), ["b"], "it runs until its node says otherwise");
     assert!(cluster.json(&claim).has("status.allocation"));
-    cluster.edit(&b.key, |pod| set(pod, "status.phase", "Failed"));
+    let sidecar =
+        json!({"name": "s", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": {"running": {}}});
+    cluster.edit(&b.key, |pod| set(pod, "status", json!({"phase": "Failed", "initContainerStatuses": [sidecar]})));
+    cluster.settle(&[&DeviceClaims]);
+    assert_eq!(users(&cluster, &claim), ["b"], "its sidecar has yet to stop");
+    cluster.edit(&b.key, |pod| set(pod, "status", json!({"phase": "Failed"})));
     let waiting = pod(&mut cluster, "w", None, json!({"name": "gpu", "resourceClaimName": "c"}));
     cluster.settle(&[&DeviceClaims]);
     assert_eq!(cluster.json(&claim)["status"], json!({}));
