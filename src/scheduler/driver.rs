@@ -213,6 +213,9 @@ impl Planning<'_> {
             self.asking = true;
             return;
         }
+        if has_devices && index.devices.is_spent() {
+            return pending.tried(key, now.mono, None);
+        }
         if has_devices && devices::is_being_made(&index.view, &demand) && !pending.has_waited(key) {
             return pending.waits(key, now.mono, scheduler.rule(devices::RULE));
         }
@@ -254,6 +257,11 @@ impl Planning<'_> {
                     Ok(Some(Step::Reserve(writes))) => writes,
                     Ok(Some(Step::Protect(writes))) => {
                         self.plan.chain(writes);
+                        if pending.has_waited(key) {
+                            let why = "the pod's ResourceClaims could not be given their finalizer: the leading master's log says why";
+                            let (by, preemption) = (scheduler.rule(devices::RULE), Preemption::NotNow(String::new()));
+                            return self.refuse(&object, &pod, &demand, (why.to_owned(), by, preemption));
+                        }
                         index.assume(&demand, &node, true);
                         return pending.waits(key, now.mono, scheduler.rule(devices::RULE));
                     }

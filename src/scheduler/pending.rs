@@ -215,6 +215,7 @@ impl Pending {
         let Terms { first, most, .. } = self.terms;
         self.enter(key, |waiting| {
             let delay = first.saturating_mul(1_u32.checked_shl(waiting.attempts).unwrap_or(u32::MAX));
+            waiting.waited = false;
             waiting.attempts = (waiting.attempts + 1).min(16);
             let due = now + delay.min(most);
             refused.map_or(Stage::Delayed(due), |by| Stage::Refused { by, due, anyway: (now + ANYWAY).max(due) })
@@ -226,7 +227,7 @@ impl Pending {
         self.enter(key, |_| Stage::Refused { by, due: now, anyway: now + UNDER_WAY });
     }
 
-    /// Whether it has waited so before, and nothing has come of it.
+    /// Whether it has waited for a write to its claims before, and has neither changed nor been tried since.
     pub fn has_waited(&mut self, key: &Key) -> bool {
         self.pods.get_mut(key).is_some_and(|waiting| std::mem::replace(&mut waiting.waited, true))
     }

@@ -11,6 +11,7 @@ use crate::{Demand, Index};
 use raftsman_api::cel::Budget;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 
 /// Steps of the search on one node at most.
 const NODE_STEPS: usize = 200_000;
@@ -18,13 +19,15 @@ const NODE_STEPS: usize = 200_000;
 const POD_STEPS: usize = 1_000_000;
 const SPARE_STEPS: usize = 1000;
 
+type Pair = (*const Alternative, *const Offer);
+
 /// What is known of one pod's claims. Its work is bounded, whatever they ask for.
 pub struct Allocator<'a> {
     index: &'a Index,
     pub(super) claims: Claims,
     pub(super) requests: Vec<Request>,
     /// What selectors said, by the addresses of alternative and device: many nodes may reach one device.
-    chosen: RefCell<HashMap<(*const Alternative, *const Offer), bool>>,
+    chosen: RefCell<HashMap<Pair, Result<bool, String>>>,
     budget: RefCell<Budget>,
     steps: Cell<usize>,
 }
@@ -66,6 +69,7 @@ impl<'a> Allocator<'a> {
         let (claims, requests) = (&self.claims.open[..], &self.requests[..]);
         let mut search = Search { claims, requests, candidates: &candidates, picks: Vec::new(), steps };
         let found = search.run();
+        self.index.devices.spent.fetch_add((steps - search.steps) as u64, Ordering::Relaxed);
         if !matches!(found, Ok(true)) {
             self.steps.set(self.steps.get().saturating_sub(steps - search.steps));
         }
@@ -120,12 +124,17 @@ impl<'a> Allocator<'a> {
 
     fn matches(&self, asked: &Alternative, offer: &Offer) -> Result<bool, String> {
         let key = (std::ptr::from_ref(asked), std::ptr::from_ref(offer));
-        if let Some(known) = self.chosen.borrow().get(&key) {
-            return Ok(*known);
+        let choose = || {
+            let mut budget = self.budget.borrow_mut();
+            let before = budget.left();
+            let chosen = selectors::choose(&asked.selectors, offer, &mut budget);
+            self.index.devices.spent.fetch_add(before - budget.left(), Ordering::Relaxed);
+            chosen
+        };
+        if asked.has_room(offer) {
+            self.chosen.borrow_mut().entry(key).or_insert_with(choose).clone()
+        } else {
+            Ok(false)
         }
-        let chosen =
-            asked.has_room(offer) && selectors::choose(&asked.selectors, offer, &mut self.budget.borrow_mut())?;
-        self.chosen.borrow_mut().insert(key, chosen);
-        Ok(chosen)
     }
 }

@@ -9,6 +9,7 @@ use raftsman_controllers::objects::{self, DEVICE_CLAIMS, DEVICE_CLASSES, DEVICE_
 use raftsman_controllers::{Key, panics};
 use raftsman_state::{Object, View};
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// `DRIVER/POOL`.
 type PoolId = String;
@@ -18,7 +19,12 @@ struct Promise {
     /// The write is refused unless the claim is at this revision: any change of the claim settles it.
     revision: u64,
     devices: Vec<String>,
+    /// The write only sets the finalizer: the devices are kept for the rest of its plan, and no longer.
+    brief: bool,
 }
+
+/// What the searches of one plan may cost before further pods with claims are put off, in steps and in units of selectors.
+const PLAN_COST: u64 = 10_000_000;
 
 /// The devices of the cluster.
 #[derive(Default)]
@@ -35,13 +41,23 @@ pub struct Inventory {
     /// Claims that the plan under way writes.
     written: HashSet<Key>,
     pub(super) selectors: Selectors,
+    /// What the searches of the plan under way have cost.
+    pub(super) spent: AtomicU64,
     revision: Option<u64>,
 }
 
 impl Inventory {
     /// Catches up with a View.
     pub fn sync(&mut self, view: &View, news: &mut AllNews) {
-        self.written.clear();
+        self.spent = AtomicU64::default();
+        for key in std::mem::take(&mut self.written) {
+            if self.promised.get(&key).is_some_and(|promise| promise.brief)
+                && let Some(promise) = self.promised.remove(&key)
+                && self.let_go(&key, promise.devices)
+            {
+                news.push(News::Devices);
+            }
+        }
         if self.revision == Some(view.revision()) {
             return;
         }
@@ -116,8 +132,13 @@ impl Inventory {
         if !has.is_empty() {
             self.allocated.insert(key.clone(), has);
         }
+        self.let_go(key, had)
+    }
+
+    /// A claim holds each of these once less. Gives whether one has become free.
+    fn let_go(&mut self, key: &Key, devices: Vec<String>) -> bool {
         let mut freed = false;
-        for device in had {
+        for device in devices {
             let Some(holders) = self.holders.get_mut(&device) else { continue };
             if let Some(at) = holders.iter().position(|holder| holder == key) {
                 holders.swap_remove(at);
@@ -143,16 +164,21 @@ impl Inventory {
     }
 
     /// The plan under way writes the claim as it was seen: these devices are the claim's until it has changed.
-    pub(super) fn promise(&mut self, claim: &Object, devices: impl Iterator<Item = String>) {
+    pub(super) fn promise(&mut self, claim: &Object, devices: impl Iterator<Item = String>, brief: bool) {
         self.written.insert(claim.key.clone());
         for device in devices {
-            let new = || Promise { revision: claim.revision, devices: Vec::new() };
+            let new = || Promise { revision: claim.revision, devices: Vec::new(), brief };
             let promise = self.promised.entry(claim.key.clone()).or_insert_with(new);
             if !promise.devices.contains(&device) {
                 self.holders.entry(device.clone()).or_default().push(claim.key.clone());
                 promise.devices.push(device);
             }
         }
+    }
+
+    /// The plan under way has searched for long enough: costly claims must not keep all other pods waiting.
+    pub fn is_spent(&self) -> bool {
+        self.spent.load(Ordering::Relaxed) >= PLAN_COST
     }
 
     /// The plan under way writes one of the pod's claims: the pod is decided by the next one, which sees what became of that.

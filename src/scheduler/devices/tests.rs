@@ -318,3 +318,26 @@ fn a_search_without_end_is_given_up() {
     let told = world.given("a", json!({"requests": requests, "constraints": impossible}));
     assert_eq!(told, "1 cannot allocate all claims, 1 timed out trying to allocate devices");
 }
+
+#[test]
+fn a_claim_that_cannot_be_written_holds_no_device_and_its_pod_says_so() {
+    let mut world = World::new(vec![slice("n1", devices(&[0]))]);
+    world.ask("a", one(json!({})));
+    world.plan();
+    world.cluster.pass(10);
+    assert!(world.plan().to_string().contains("could not be given their finalizer"));
+    world.cluster.remove(&Key::new(&PODS, "x", "a"));
+    assert_eq!(world.given("b", one(json!({}))), "n1 r=d0");
+}
+
+#[test]
+fn costly_selectors_of_many_pods_do_not_keep_others_waiting() {
+    let mut world = World::new(vec![slice("n1", devices(&[0; 32]))]);
+    // Texts cost by their length, and take little time.
+    let (text, many) = ("a".repeat(5000), format!("[{}]", ["0"; 20].join(",")));
+    let costly = cel(&format!("cel.bind(t, '{text}', {many}.exists(a, {many}.exists(b, (t + t).size() == 0)))"));
+    ["a", "b", "c"].iter().for_each(|name| world.ask(name, one(json!({"selectors": costly}))));
+    world.cluster.put(pod("plain", json!({})));
+    let plan = world.plan().to_string();
+    assert!(plan.contains("bind pods x/plain") && !plan.contains("pods x/c"), "{plan}");
+}

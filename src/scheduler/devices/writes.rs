@@ -29,7 +29,7 @@ pub fn reserve(index: &mut Index, pod: &Demand, node: &str) -> Result<Step, Stri
     written.retain(|one| !protects || lacks_finalizer(one));
     for (claim, allocation) in &written {
         let results = allocation.as_ref().and_then(|allocation| allocation.devices.as_ref()?.results.as_deref());
-        index.devices.promise(&claim.object, devices::exclusive(results.unwrap_or_default()));
+        index.devices.promise(&claim.object, devices::exclusive(results.unwrap_or_default()), protects);
     }
     if protects {
         return Ok(Step::Protect(written.iter().map(|(claim, _)| protect(claim)).collect()));
@@ -73,6 +73,6 @@ pub fn give_up(index: &mut Index, pod: &Demand) -> Option<Action> {
             && devices::users(&claim.typed).iter().all(|user| *user.uid == *pod.meta.uid)
             && index.nodes.iter().any(|node| !claim.reaches(node))
     })?;
-    index.devices.promise(&claim.object, std::iter::empty());
+    index.devices.promise(&claim.object, std::iter::empty(), false);
     Some(Action::patch_status(&claim.object, json!({ "status": { "reservedFor": null, "allocation": null } })))
 }
