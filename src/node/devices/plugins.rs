@@ -60,10 +60,11 @@ impl Plugins {
     }
 
     /// Tells which drivers the node has whenever one may have gone for good: a while after this agent began, and after one has
-    /// left. It does not end.
+    /// left. Also when one comes, for what was told before may still be on its way. It does not end.
     pub async fn report(&self, tell: impl Fn(Vec<String>)) {
         sleep(GRACE).await;
         loop {
+            let mut came = std::pin::pin!(self.came.notified());
             let mut names: BTreeSet<String> = self.known.lock().iter().map(|(_, plugin)| plugin.name.clone()).collect();
             {
                 let mut leaving = self.leaving.lock();
@@ -73,9 +74,10 @@ impl Plugins {
             tell(names.into_iter().collect());
             loop {
                 let next = self.leaving.lock().values().min().copied();
-                match next {
-                    Some(until) => break sleep_until(until).await,
-                    None => self.left.notified().await,
+                tokio::select! {
+                    () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => break,
+                    () = &mut came => break,
+                    () = self.left.notified() => {}
                 }
             }
         }

@@ -57,13 +57,15 @@ impl Devices {
         lock.lock_owned().await
     }
 
-    /// Whether the pod has its devices. If not, they are asked for, and `done` hears how that went.
+    /// Whether the pod has its devices. If not, they are asked for, and `done` hears how that went. `begun`: something of the
+    /// pod runs here or has run.
     ///
     /// # Errors
     /// Its claims do not let it have any.
     pub fn want(
         self: &Arc<Self>,
         pod: &Pod,
+        begun: bool,
         world: &World,
         done: impl Fn(Result<(), DeviceError>) + Send + 'static,
     ) -> Result<bool, DeviceError> {
@@ -77,13 +79,8 @@ impl Devices {
         }
         let claims = match Claim::all(pod, world) {
             Ok(claims) => claims,
-            // It was started by a version that gave no devices, and goes on without.
-            Err(_)
-                if held.is_empty()
-                    && pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running")) =>
-            {
-                return Ok(true);
-            }
+            // It was begun by a version that gave no devices, and goes on without: now records come first.
+            Err(_) if begun && held.is_empty() => return Ok(true),
             Err(error) => return Err(error),
         };
         let mut work = self.work.lock();

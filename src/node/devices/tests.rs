@@ -111,7 +111,7 @@ impl Machine {
 
     async fn prepare(&self, uid: &str, claim: &str) -> Result<(), String> {
         let (done, mut heard) = mpsc::unbounded_channel();
-        match self.devices.want(&pod(uid, claim), &self.world, move |result| done.send(result).unwrap()) {
+        match self.devices.want(&pod(uid, claim), false, &self.world, move |result| done.send(result).unwrap()) {
             Ok(false) => heard.recv().await.unwrap(),
             ready => ready.map(drop),
         }
@@ -182,7 +182,7 @@ async fn a_call_that_hangs_or_fails_holds_up_its_own_pod_only() {
     [("hangs", "a"), ("refused", "b"), ("fine", "c")]
         .iter()
         .for_each(|(claim, pod)| machine.allocate(claim, claim, &[pod]));
-    assert_eq!(machine.devices.want(&pod("a", "hangs"), &machine.world, drop), Ok(false));
+    assert_eq!(machine.devices.want(&pod("a", "hangs"), false, &machine.world, drop), Ok(false));
     assert_eq!(
         machine.prepare("b", "refused").await.unwrap_err(),
         "NodePrepareResources failed for ResourceClaim refused: too hot"
@@ -198,10 +198,9 @@ async fn a_call_that_hangs_or_fails_holds_up_its_own_pod_only() {
 
 #[tokio::test]
 async fn a_pod_that_runs_since_before_there_were_devices_goes_on() {
-    let (machine, mut pod) = (Machine::new(), pod("a", "absent"));
-    assert!(machine.devices.want(&pod, &machine.world, drop).is_err());
-    pod.status.get_or_insert_default().phase = Some("Running".to_owned());
-    assert_eq!(machine.devices.want(&pod, &machine.world, drop), Ok(true));
+    let (machine, pod) = (Machine::new(), pod("a", "absent"));
+    assert!(machine.devices.want(&pod, false, &machine.world, drop).is_err());
+    assert_eq!(machine.devices.want(&pod, true, &machine.world, drop), Ok(true));
 }
 
 #[tokio::test]
@@ -248,5 +247,11 @@ async fn the_masters_hear_that_a_driver_is_gone_only_when_it_stays_away() {
     machine.register();
     assert_eq!(heard.recv().await.unwrap(), ["x.io"]);
     machine.devices.plugins.forget(&machine.dir.path().join("sock"));
-    assert_eq!(heard.recv().await.unwrap(), [""; 0]);
+    let mut names = heard.recv().await.unwrap();
+    while names == ["x.io"] {
+        names = heard.recv().await.unwrap();
+    }
+    assert_eq!(names, [""; 0]);
+    machine.register();
+    assert_eq!(heard.recv().await.unwrap(), ["x.io"]);
 }

@@ -17,7 +17,9 @@ fn unprepared(error: &DeviceError) -> Message {
 
 impl Worker {
     /// What the pod waits for while its devices are not ready. They are asked for beside the worker, which is woken when they are.
-    pub(super) fn awaited_devices(&self, pod: &Arc<Pod>) -> Option<String> {
+    pub(super) fn awaited_devices(&self, pod: &Arc<Pod>, observed: Option<&Observed>) -> Option<String> {
+        let begun =
+            observed.is_some() || pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
         let (teller, waker, told) = (self.teller(), self.waker.clone(), Arc::clone(pod));
         let done = move |done: Result<(), DeviceError>| match done {
             Ok(()) => {
@@ -26,7 +28,7 @@ impl Worker {
             }
             Err(error) => teller(&told, None, unprepared(&error)),
         };
-        let ready = self.shared.volumes.drivers.devices.want(pod, &self.shared.world.read(), done);
+        let ready = self.shared.volumes.drivers.devices.want(pod, begun, &self.shared.world.read(), done);
         let ready = ready.inspect_err(|error| self.teller()(pod, None, unprepared(error)));
         (ready != Ok(true)).then(|| "the devices of its claims are not prepared yet".to_owned())
     }
@@ -49,8 +51,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Takes back the devices of a pod that has ended, before the masters hear of its end and give them to another one. If the driver
-    /// fails they hear of it all the same.
+    /// Takes back the devices of a pod that has ended, before the masters hear that nothing of it runs and give them to another
+    /// one. If the driver fails they hear of it all the same.
     pub(super) async fn end_devices(&self, wanted: &Wanted, observed: Option<&Observed>, network_ready: bool) {
         let (devices, pod) = (&self.shared.volumes.drivers.devices, &wanted.pod);
         let is_running = |name: &str| runs(observed, &self.memory, name).iter().any(|run| run.running());

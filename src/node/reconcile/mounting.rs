@@ -32,7 +32,7 @@ impl Worker {
             _ => None,
         };
         let awaited = volumes::awaited(pod, &self.shared.world.read());
-        if let Some(what) = awaited.or_else(|| self.awaited_devices(pod)) {
+        if let Some(what) = awaited.or_else(|| self.awaited_devices(pod, observed)) {
             // Nothing has gone wrong: news of it makes this due at once.
             let retry = Retry::next(last.as_ref(), Timestamp::now(), "WaitingForVolumes", what);
             self.memory.volumes = VolumeState::Failed(retry);
