@@ -10,10 +10,17 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// See the module.
 pub(super) struct Minutes;
 
+/// By how much a fault has set a clock ahead: its words say `+SECONDS`.
+fn ahead(span: &Span) -> Duration {
+    Duration::from_secs(span.what.split(' ').find_map(|word| word.strip_prefix('+')?.parse().ok()).unwrap_or(0))
+}
+
 fn is_excused(minute: &Minute, record: &Record, excuses: &Excuses<'_>) -> bool {
     // A clock that ran ahead has made the Jobs of minutes that are still to come, or passed them over.
-    let jumped =
-        |span: &Span| span.kind.starts_with("clock") && span.skipped.is_none() && span.begun <= minute.at + MINUTE;
+    let jumped = |span: &Span| {
+        let during = span.begun <= minute.at + MINUTE && minute.at <= span.over().saturating_add(ahead(span));
+        span.kind == "clock-jump" && span.skipped.is_none() && during
+    };
     let mut moments = (1..6).map(|sixth| minute.at + MINUTE * sixth / 6);
     record.spans.iter().any(|span| jumped(span) && excuses.led(span))
         || moments.all(|at| excuses.without_majority(at, at).is_some())

@@ -275,7 +275,9 @@ fn each_verdict_finds_what_breaks_it() {
         (MINUTES, |r| r.minutes[0].has_job = false),
         (MINUTES, |r| {
             r.minutes[0].has_job = false;
-            r.spans.push(fault("kill", "m2", 1.0, 70.0));
+            r.minutes[0].at = s(100.0);
+            r.spans.push(fault("kill", "m2", 100.0, 170.0));
+            r.spans.push(Span { what: "clock of m1 +30 s".to_owned(), ..fault("clock-jump", "m1", 50.0, 60.0) });
         }),
         (JOBS, |r| r.jobs[0].succeeded = 3),
         (JOBS, |r| r.jobs[0].ran.clear()),
