@@ -61,7 +61,7 @@ impl Cluster {
     }
 
     /// The masters one by one.
-    pub fn masters(&self) -> &Masters {
+    pub fn masters(&self) -> &Arc<Masters> {
         &self.masters
     }
 

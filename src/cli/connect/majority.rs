@@ -4,7 +4,9 @@ use crate::connect::error::ConnectError;
 use crate::connect::masters::Masters;
 use crate::masters::Quorum;
 use serde_json::Value;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// What takes longer than this makes us ask whether the masters are well.
@@ -18,14 +20,23 @@ const OWN: &str = "/raftsman/v1/status";
 /// A read that needs a majority.
 const SMALL: &str = "/api/v1/namespaces/default";
 
+/// A code and a body, or why there is none.
+type Reply = Result<(u16, Vec<u8>), String>;
+
+/// One round of asking all masters: once it is over, what each said to [`SMALL`] and to [`OWN`].
+pub(super) type Inquiry = watch::Receiver<Option<Vec<(Reply, Reply)>>>;
+
 impl Masters {
     /// Ends when it is certain that no master can serve us, with the reason; never, if one can.
-    pub(super) async fn cannot_serve(&self, writes: bool) -> ConnectError {
-        sleep(EARLY).await;
+    pub(super) async fn cannot_serve(self: &Arc<Self>, writes: bool) -> ConnectError {
+        // A command's first requests may be slow and still be answered, as discovery is: the next one does not wait anew.
+        if self.inquiry.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_none_or(is_over) {
+            sleep(EARLY).await;
+        }
         let mut silent = 0;
         loop {
-            let one = |at| async move { tokio::join!(self.within(at, SMALL), self.within(at, OWN)) };
-            let said = futures::future::join_all((0..self.known()).map(one)).await;
+            let said = self.inquire().wait_for(Option::is_some).await.ok().and_then(|said| said.clone());
+            let said = said.unwrap_or_default();
             // A refusal is an answer, too.
             if said.iter().any(|(small, _)| small.as_ref().is_ok_and(|(code, _)| *code < 500)) {
                 // So the request is only slow.
@@ -50,12 +61,31 @@ impl Masters {
         }
     }
 
-    async fn within(&self, at: usize, path: &str) -> Result<(u16, Vec<u8>), String> {
+    /// The round that is under way, or a new one. It goes on when the request that began it has its answer.
+    fn inquire(self: &Arc<Self>) -> Inquiry {
+        let mut held = self.inquiry.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(under_way) = held.as_ref().filter(|inquiry| !is_over(inquiry)) {
+            return under_way.clone();
+        }
+        let ((tell, inquiry), masters) = (watch::channel(None), Arc::clone(self));
+        tokio::spawn(async move {
+            let masters = &masters;
+            let one = |at| async move { tokio::join!(masters.within(at, SMALL), masters.within(at, OWN)) };
+            tell.send_replace(Some(futures::future::join_all((0..masters.known()).map(one)).await));
+        });
+        held.insert(inquiry).clone()
+    }
+
+    async fn within(&self, at: usize, path: &str) -> Reply {
         match timeout(WELL, self.ask(at, path)).await {
             Ok(answer) => answer.map_err(|reason| reason.to_string()),
             Err(_) => Err("no answer".to_owned()),
         }
     }
+}
+
+fn is_over(inquiry: &Inquiry) -> bool {
+    inquiry.borrow().is_some()
 }
 
 #[cfg(test)]
@@ -98,6 +128,19 @@ mod tests {
             let text = error.to_string();
             assert!(text.contains(says) && text.contains("may still be done") == may_be_done, "{text}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_request_after_a_slow_one_goes_by_what_was_asked_for_that() {
+        use futures::FutureExt as _;
+        let fake = Fake::new();
+        let left = fake.server(alone).await;
+        let cluster = fake.cluster(&[left.address]).await;
+        let mut begun = cluster.masters().inquire();
+        let mut next = std::pin::pin!(cluster.masters().cannot_serve(false));
+        assert!(futures::poll!(&mut next).is_pending());
+        begun.wait_for(Option::is_some).await.unwrap();
+        assert!(matches!(next.now_or_never(), Some(ConnectError::NoMajority { .. })), "it asks all over again");
     }
 
     #[tokio::test]

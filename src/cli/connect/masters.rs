@@ -46,6 +46,8 @@ pub struct Masters {
     config: Config,
     /// They are asked for as time goes by.
     learns: bool,
+    /// The last time that all were asked whether they are well.
+    pub(super) inquiry: Mutex<Option<super::majority::Inquiry>>,
     /// When we last asked.
     pub(super) looked: Mutex<Option<Instant>>,
     current: AtomicUsize,
@@ -74,6 +76,7 @@ impl Masters {
             learnt: RwLock::default(),
             config: access.config.clone(),
             learns: access.learns,
+            inquiry: Mutex::default(),
             looked: Mutex::default(),
             current: AtomicUsize::new(0),
             proven: AtomicBool::new(false),
