@@ -257,7 +257,13 @@ impl Door {
             if let Ok(answer) = rt::timeout(PROMPT, &mut answered).await {
                 return answer.map_err(failed);
             }
-            let follows = raft.with_raft_state(move |state| *state.vote_ref() == leader).await.map_err(failed)?;
+            // Not by `with_raft_state`, which logs an error whenever the leader has stopped waiting for this answer.
+            let (tell, follows) = futures::channel::oneshot::channel();
+            let look = move |state: &openraft::RaftState<TypeConfig>| {
+                let _ = tell.send(*state.vote_ref() == leader);
+            };
+            raft.external_request(look).await.map_err(failed)?;
+            let follows = follows.await.map_err(failed)?;
             // A refusal waits for no disk: it would be here.
             if let Some(answer) = (&mut answered).now_or_never() {
                 return answer.map_err(failed);
