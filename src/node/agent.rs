@@ -214,6 +214,7 @@ impl Agent {
                 images: doors.images,
                 network: Arc::clone(&shared.network),
                 past: Arc::clone(&past),
+                world: Arc::clone(&shared.world),
             },
         };
         let served = serve(services, &identity, address, stop.clone()).await?;

@@ -3,7 +3,9 @@
 use super::streams::{self, Outputs};
 use super::{Past, forward, stats};
 use crate::contain::{Panicked, caught};
+use crate::world::World;
 use futures::{Stream, StreamExt};
+use parking_lot::RwLock;
 use raftsman_network::border::Network;
 use raftsman_proto::v1::agent_server::Agent;
 use raftsman_proto::v1::{
@@ -28,6 +30,18 @@ pub struct AgentService {
     pub network: Arc<dyn Network>,
     /// What was used over the last hour.
     pub past: Arc<Past>,
+    /// What the node knows: the masters know a static pod by its mirror's uid.
+    pub(crate) world: Arc<RwLock<World>>,
+}
+
+impl AgentService {
+    /// The uid under which the pod runs.
+    pub(super) fn uid(&self, pod: Option<PodRef>) -> Result<String, Status> {
+        match pod {
+            Some(pod) if !pod.uid.is_empty() => Ok(self.world.read().runs_as(pod.uid)),
+            _ => Err(Status::invalid_argument("the request names no pod")),
+        }
+    }
 }
 
 /// What one call does. If it panics, the caller hears of it, and all other calls go on.
@@ -52,14 +66,6 @@ pub(super) fn status(error: &RuntimeError) -> Status {
         RuntimeError::NotFound(_) => Status::not_found(text),
         RuntimeError::Transient(_) => Status::unavailable(text),
         _ => Status::invalid_argument(text),
-    }
-}
-
-/// The pod's uid.
-pub(super) fn uid(pod: Option<PodRef>) -> Result<String, Status> {
-    match pod {
-        Some(pod) if !pod.uid.is_empty() => Ok(pod.uid),
-        _ => Err(Status::invalid_argument("the request names no pod")),
     }
 }
 
@@ -95,7 +101,7 @@ impl Agent for AgentService {
     async fn logs(&self, request: Request<LogsRequest>) -> Result<Response<Chunks>, Status> {
         let request = request.into_inner();
         let options = options(&request);
-        let uid = uid(request.pod)?;
+        let uid = self.uid(request.pod)?;
         let lines = async { self.pods.logs(&uid, &request.container, options).await.map_err(|error| status(&error)) };
         let lines = alone("reading a log", &uid, lines).await?;
         let chunks = lines.map(|data| data.map(|data| Chunk { data }).map_err(|error| status(&error)));
@@ -110,7 +116,7 @@ impl Agent for AgentService {
         if start.command.is_empty() {
             return Err(Status::invalid_argument("the request names no command"));
         }
-        let uid = uid(start.pod.clone())?;
+        let uid = self.uid(start.pod.clone())?;
         let (io, wires) = streams::wires(&start);
         let request = ExecRequest { container: start.container, command: start.command, tty: start.tty };
         let pods = Arc::clone(&self.pods);
@@ -120,7 +126,7 @@ impl Agent for AgentService {
 
     async fn attach(&self, request: Request<Streaming<StreamInput>>) -> Result<Response<Outputs>, Status> {
         let (start, inputs) = streams::start(request.into_inner()).await?;
-        let uid = uid(start.pod.clone())?;
+        let uid = self.uid(start.pod.clone())?;
         let (io, wires) = streams::wires(&start);
         let pods = Arc::clone(&self.pods);
         let work = async move { pods.attach(&uid, &start.container, io).await.map(|()| None) };
@@ -128,7 +134,7 @@ impl Agent for AgentService {
     }
 
     async fn port_forward(&self, request: Request<Streaming<ForwardInput>>) -> Result<Response<Chunks>, Status> {
-        let forward = forward::forward(self.pods.as_ref(), request.into_inner());
+        let forward = forward::forward(self, request.into_inner());
         alone("forwarding a port", "", forward).await.map(Response::new)
     }
 
@@ -138,10 +144,17 @@ impl Agent for AgentService {
 
     async fn stats(&self, request: Request<StatsRequest>) -> Result<Response<StatsResponse>, Status> {
         let usage = async { self.pods.usage().await.map_err(|error| status(&error)) };
-        let usage = alone("measuring pods", "", usage).await?;
-        let past = request.into_inner().past_of.map(|uid| self.past.of(&uid)).unwrap_or_default();
+        let mut usage = alone("measuring pods", "", usage).await?;
+        let world = self.world.read();
+        let past = request.into_inner().past_of.map(|uid| self.past.of(&world.runs_as(uid))).unwrap_or_default();
+        for pod in &mut usage.pods {
+            if let Some(uid) = world.known_as(&(pod.namespace.clone(), pod.name.clone()), &pod.uid) {
+                pod.uid = uid;
+            }
+        }
         Ok(Response::new(stats::response(usage, past)))
     }
+
     async fn metrics(&self, _request: Request<MetricsRequest>) -> Result<Response<MetricsResponse>, Status> {
         let text = async { self.network.name_figures().await.map_err(|error| Status::unavailable(error.to_string())) };
         let text = alone("reading what was counted", "", text).await?;

@@ -1,11 +1,11 @@
 //! Bytes to and from a TCP port inside a pod.
 
-use super::agent::{Chunks, status, uid};
+use super::agent::{AgentService, Chunks, status};
 use bytes::Bytes;
 use futures::Stream;
 use nix::sched::{CloneFlags, setns};
 use raftsman_proto::v1::{Chunk, ForwardInput};
-use raftsman_runtime::border::{ContainerPhase, ContainerStatus, PodSpec, PodStatus, Pods};
+use raftsman_runtime::border::{ContainerPhase, ContainerStatus, PodSpec, PodStatus};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -54,12 +54,12 @@ fn runs(pod: &PodStatus) -> bool {
 }
 
 /// One connection for one call.
-pub(super) async fn forward(pods: &dyn Pods, mut inputs: Streaming<ForwardInput>) -> Result<Chunks, Status> {
+pub(super) async fn forward(node: &AgentService, mut inputs: Streaming<ForwardInput>) -> Result<Chunks, Status> {
     let first = inputs.message().await?.ok_or_else(|| Status::invalid_argument("the request is empty"))?;
-    let uid = uid(first.pod)?;
+    let uid = node.uid(first.pod)?;
     let port = u16::try_from(first.port).ok().filter(|port| *port != 0);
     let port = port.ok_or_else(|| Status::invalid_argument(format!("{} is no port", first.port)))?;
-    let pod = pods.pod(&uid).await.map_err(|error| status(&error))?;
+    let pod = node.pods.pod(&uid).await.map_err(|error| status(&error))?;
     // Its address may be another pod's by now.
     if !runs(&pod) {
         let PodSpec { namespace, name, .. } = &pod.spec;

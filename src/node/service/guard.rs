@@ -114,6 +114,7 @@ mod tests {
                 images: Arc::clone(&images),
                 network: Arc::new(FakeNetwork::default()),
                 past: Arc::default(),
+                world: Arc::default(),
             },
             store: StoreService { images: Arc::clone(&images) },
             layers: LayersService { images, meeting: Arc::default() },

@@ -279,6 +279,11 @@ impl World {
         if self.is_static(name) { self.statics.mirror_of(name, uid) } else { Some(uid.to_owned()) }
     }
 
+    /// Under which uid the pod runs here that the masters know by this one.
+    pub fn runs_as(&self, uid: String) -> String {
+        self.statics.behind(&uid).cloned().unwrap_or(uid)
+    }
+
     /// Names of mirrors, and of pods that should have one.
     pub fn mirrored(&self) -> impl Iterator<Item = &Name> {
         self.statics.names()

@@ -90,6 +90,12 @@ impl Statics {
         mirror.metadata.uid.clone()
     }
 
+    /// The uid of the pod that the mirror with this uid shows.
+    pub fn behind(&self, mirror: &str) -> Option<&String> {
+        let has = |name: &&Name| self.own_mirror(name).is_some_and(|own| own.metadata.uid.as_deref() == Some(mirror));
+        self.declared.iter().find(|(name, _)| has(name))?.1.metadata.uid.as_ref()
+    }
+
     pub fn mirror_due(&self, name: &Name) -> Option<Option<Pod>> {
         let Some(pod) = self.declared.get(name) else {
             return self.mirrors.contains_key(name).then_some(None);
