@@ -63,10 +63,25 @@ pub(super) fn refusal(user: &UserInfo, asked: &Attributes) -> Status {
         "User {:?} cannot {} resource {:?} in API group {:?} {scope}",
         user.name, asked.verb, asked.resource, asked.group
     );
-    let mut refusal = Status::forbidden(&asked.group, &asked.resource, &asked.name, &why);
+    let plural = asked.resource.split('/').next().unwrap_or_default();
+    let mut refusal = Status::forbidden(&asked.group, plural, &asked.name, &why);
     if asked.name.is_empty() {
         // A collection has no name to quote.
         refusal.message = refusal.message.replacen(" \"\"", "", 1);
     }
     refusal
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_for_a_part_names_the_object() {
+        let [verb, group, resource, name] = ["get", "apps", "deployments/scale", "web"].map(str::to_owned);
+        let asked = Attributes { verb, group, resource, name, ..Attributes::default() };
+        let message = refusal(&UserInfo::new("jane", []), &asked).message;
+        let begins = r#"deployments.apps "web" is forbidden: User "jane" cannot get resource "deployments/scale""#;
+        assert!(message.starts_with(begins), "{message}");
+    }
 }
