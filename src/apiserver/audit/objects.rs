@@ -18,7 +18,7 @@ pub(super) fn read(body: &[u8], content_type: &str, packed: bool) -> Option<Valu
     } else {
         body
     };
-    let kind = content_type.split(';').next().unwrap_or_default().trim();
+    let kind = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     if kind == protobuf::CONTENT_TYPE {
         return protobuf::decode(body).ok();
     }
@@ -55,7 +55,7 @@ mod tests {
         assert_eq!(read(text.as_bytes(), "", false), Some(object.clone()));
         let yaml = b"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
         assert_eq!(read(yaml, "application/apply-patch+yaml", false), Some(object.clone()));
-        assert_eq!(read(&cbor::body(text.as_bytes()), "application/apply-patch+cbor", false), Some(object.clone()));
+        assert_eq!(read(&cbor::body(text.as_bytes()), "application/apply-patch+CBOR", false), Some(object.clone()));
         let packed = protobuf::body(text.as_bytes()).unwrap_or_default();
         let found = read(&packed, protobuf::CONTENT_TYPE, false).unwrap_or_default();
         assert_eq!(found.text("metadata.name"), "a");

@@ -55,7 +55,8 @@ impl From<minicbor::decode::Error> for Fault {
 /// # Errors
 /// It is damaged, or says what JSON cannot.
 pub(crate) fn decode(body: &[u8]) -> Result<Value, CborError> {
-    let mut reader = Reader { from: Decoder::new(body), room: ROOM };
+    // What is longer than any request is an answer of this server, read for the audit log.
+    let mut reader = Reader { from: Decoder::new(body), room: ROOM.max(body.len()) };
     let read = reader.value(DEEPEST, Binary::Text);
     let at = reader.from.position();
     let whole = read.and_then(|value| if at < body.len() { Err(Fault::Trailing) } else { Ok(value) });

@@ -91,4 +91,5 @@ fn nesting_and_size_end_where_they_do_in_json() {
     assert_eq!(fault(&nested(128)), Fault::Depth);
     assert_eq!(decode(&[vec![0xd6; 100_000], vec![0xf6]].concat()), Ok(Value::Null), "tags take no stack");
     assert_eq!(fault(&[vec![0x9f], vec![0; 2 << 20], vec![0xff]].concat()), Fault::Size);
+    assert!(decode(&[vec![0x9f], [0x18, 0xff].repeat(1_600_000), vec![0x19, 1, 0, 0x19, 1, 0, 0xff]].concat()).is_ok());
 }
