@@ -357,6 +357,12 @@ async fn watches_come_over_websockets_with_a_message_for_each_event() {
     let names: Vec<Value> = said.iter().map(|message| event(message)["object"]["metadata"]["name"].take()).collect();
     assert_eq!(names, ["default", "kube-node-lease", "kube-public", "kube-system"]);
     assert!(said.iter().all(Message::is_text));
+
+    let mut request = format!("wss://{}/api/v1/namespaces?watch=1", server.address).into_client_request().unwrap();
+    request.headers_mut().insert("accept", crate::protobuf::CONTENT_TYPE.parse().unwrap());
+    let stream = server.connect(server.admin(), b"http/1.1").await;
+    let (mut socket, _) = tokio_tungstenite::client_async(request, stream).await.unwrap();
+    assert!(socket.next().await.unwrap().unwrap().into_data().starts_with(b"\x0a\x05ADDED"));
 }
 
 #[tokio::test]

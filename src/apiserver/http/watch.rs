@@ -127,6 +127,8 @@ pub(super) async fn watch(
     });
     let events = ReceiverStream::new(receiver).chain(ending(task));
     Ok(match socket {
+        // A message has its length with it.
+        Some(socket) if form.format.encoding == Encoding::Protobuf => socket.send(events.map(protobuf::unframed), true),
         Some(socket) => socket.send(events, form.format.encoding.is_binary()),
         None => streaming(events, form.format.encoding),
     })

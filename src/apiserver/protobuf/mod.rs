@@ -190,5 +190,10 @@ pub(crate) fn event(word: &str, object: &[u8]) -> Bytes {
     out.into()
 }
 
+/// An [`event`] without its length.
+pub(crate) fn unframed(event: Bytes) -> Bytes {
+    event.slice(event.len().min(4)..)
+}
+
 #[cfg(test)]
 mod tests;
