@@ -55,16 +55,20 @@ impl Controller for TokenSecrets {
             return plan;
         }
         let Ok(secret) = serde_json::from_slice::<Value>(&object.json) else { return plan };
+        let held = |entry: &str| secret.at("data").get(entry).and_then(Value::as_str).unwrap_or("");
+        // One that is not in the index was stored when these Secrets held whatever people put there: an upgrade takes nothing of that.
+        let older = !object.meta.index.iter().any(|(index, _)| **index == *OF_ACCOUNT);
+        if older && !held("token").is_empty() {
+            return plan;
+        }
         let (name, uid) = (annotation(&secret, ACCOUNT_NAME), annotation(&secret, ACCOUNT_UID).unwrap_or(""));
         let account = view.get(&Key::new(&SERVICE_ACCOUNTS, key.namespace(), name.unwrap_or("")));
         let Some(account) = account.filter(|account| uid.is_empty() || *account.meta.uid == *uid) else {
-            // One that is not in the index was stored when these Secrets held whatever people put there: an upgrade deletes none.
-            if object.meta.index.iter().any(|(index, _)| **index == *OF_ACCOUNT) {
+            if !older {
                 plan.push(Action::delete_seen(object));
             }
             return plan;
         };
-        let held = |entry: &str| secret.at("data").get(entry).and_then(Value::as_str).unwrap_or("");
         let mut data = Map::new();
         let ca = STANDARD.encode(&self.ca_pem);
         if held("ca.crt") != ca {
@@ -166,14 +170,30 @@ mod tests {
         assert_eq!(cluster.json(&first)["secrets"], json!([{ "name": "other" }]));
     }
 
+    fn as_an_earlier_version_stored_it(cluster: &mut Cluster, key: &Key) {
+        let old = cluster.view().get(key).unwrap().clone();
+        let meta = Arc::new(Meta { index: Vec::new(), ..Meta::clone(&old.meta) });
+        cluster
+            .state
+            .apply(1, &Txn { ops: vec![Op::Put { key: key.clone(), meta, body: old.body() }], ..Txn::default() });
+    }
+
+    #[test]
+    fn a_token_that_an_earlier_version_stored_keeps_its_authority() {
+        let mut cluster = Cluster::default();
+        account(&mut cluster, "first");
+        let key = secret(&mut cluster, "t", TYPE).key.clone();
+        cluster.edit(&key, |secret| secret["data"] = json!({ "token": "YQ==", "ca.crt": "Yg==" }));
+        as_an_earlier_version_stored_it(&mut cluster, &key);
+        assert!(cluster.step(&controller("ca"), &key).is_empty());
+    }
+
     #[test]
     fn without_an_account_it_is_deleted_unless_an_earlier_version_stored_it() {
         let mut cluster = Cluster::default();
         secret(&mut cluster, "new", TYPE);
         let old = secret(&mut cluster, "old", TYPE);
-        let meta = Arc::new(Meta { index: Vec::new(), ..Meta::clone(&old.meta) });
-        let put = Op::Put { key: old.key.clone(), meta, body: old.body() };
-        cluster.state.apply(1, &Txn { ops: vec![put], ..Txn::default() });
+        as_an_earlier_version_stored_it(&mut cluster, &old.key);
         cluster.settle(&[&controller("ca")]);
         assert_eq!(objects::keys(&cluster.view(), &SECRETS), std::slice::from_ref(&old.key));
     }
