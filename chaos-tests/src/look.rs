@@ -6,16 +6,17 @@ use crate::cluster::Cluster;
 use crate::lab::{Answer, ask};
 use anyhow::{Context, Result, bail, ensure};
 use http::Method;
+use parking_lot::Mutex;
 use raftsman_cli::connect::{Cluster as Connection, alone};
 use raftsman_cli::get::Template;
 use raftsman_cli::kubeconfig::{Access, Target};
 use raftsman_cli::resources::{Catalog, parse_arguments};
 use serde_json::Value;
-use std::sync::OnceLock;
+use std::sync::Arc;
 use std::time::Duration;
 
-/// What is served does not change while steps run.
-static CATALOG: OnceLock<Catalog> = OnceLock::new();
+/// What was served at the last look.
+static CATALOG: Mutex<Option<Arc<Catalog>>> = Mutex::new(None);
 
 /// What a path answers at the master of a context; without one at whoever has the virtual address.
 ///
@@ -44,19 +45,22 @@ pub(crate) fn field(c: &Cluster, context: Option<String>, object: &str, path: &s
         ensure!(at + 1 < words.len(), "{object}: -n without a namespace");
         namespace = words.drain(at..=at + 1).next_back().unwrap_or_default();
     }
-    let named = parse_arguments(catalog(c)?, &words)?;
+    let catalog = catalog(c, &words)?;
+    let named = parse_arguments(&catalog, &words)?;
     let [one] = &*named else { bail!("{object}: one kind is meant") };
     let [name] = &*one.names else { bail!("{object}: one name is meant") };
     let object = read(c, context, &one.resource.object(&namespace, name), Duration::from_secs(8))?;
     Ok(Template::parse(&format!("{{{path}}}")).context("the path")?.fill(&object))
 }
 
-fn catalog(c: &Cluster) -> Result<&'static Catalog> {
-    if let Some(known) = CATALOG.get() {
+/// It is asked for again where it does not know these words: steps define kinds of their own.
+fn catalog(c: &Cluster, words: &[String]) -> Result<Arc<Catalog>> {
+    let known = CATALOG.lock().clone();
+    if let Some(known) = known.filter(|known| parse_arguments(known, words).is_ok()) {
         return Ok(known);
     }
     let fetched = now(async { Ok(Catalog::fetch(&Connection::of(&access(c, None).await?)?).await?) })?;
-    Ok(CATALOG.get_or_init(|| fetched))
+    Ok(Arc::clone(CATALOG.lock().insert(Arc::new(fetched))))
 }
 
 async fn access(c: &Cluster, context: Option<String>) -> Result<Access> {
