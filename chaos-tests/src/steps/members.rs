@@ -163,14 +163,14 @@ fn stops(c: &Cluster, host: &str) -> Result<()> {
 /// Each with one clear line.
 fn refusals(c: &Cluster) -> Result<()> {
     c.raftsman("members remove m9")?.refused("there is no master \"m9\"; there are m1, m2, m3")?;
-    c.raftsman("members add m2 10.99.0.1")?.refused("there is a master \"m2\"")?;
+    c.raftsman("members add m2 192.0.2.1")?.refused("there is a master \"m2\"")?;
     c.raftsman("members transfer m9")?.refused("there is no master")?;
     let scratch = std::env::temp_dir().join(format!("raftsman-{}-join", c.name));
     let server = format!("{}:6443", c.address("m1")?);
     let join = |token: &str, more: &str| {
         let dir = scratch.display();
         c.raftsman(&format!(
-            "serve --join {server} --token {token} --name m8 --address 10.99.0.8 --data-dir {dir} {more}"
+            "serve --join {server} --token {token} --name m8 --address 192.0.2.8 --data-dir {dir} {more}"
         ))
     };
     let token = c.raftsman("members token create --node --ttl 10m")?.ok()?.trim().to_owned();
