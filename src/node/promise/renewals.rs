@@ -3,7 +3,7 @@
 use super::Keeper;
 use crate::contain::{Again, caught};
 use crate::error::AgentError;
-use crate::stream::Identity;
+use crate::stream::{CONNECT, Identity};
 use parking_lot::RwLock;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::{RenewRequest, RenewResponse};
@@ -84,7 +84,7 @@ impl Renewals {
             let masters = self.masters.read().clone();
             if let Some(master) = masters.get(at % masters.len().max(1))
                 && let Ok(endpoint) = self.identity.channel(master)
-                && let Ok(Ok(channel)) = timeout(PATIENCE, endpoint.connect()).await
+                && let Ok(Ok(channel)) = timeout(PATIENCE, endpoint.connect_timeout(CONNECT).connect()).await
             {
                 self.at(channel, &mut keeper).await;
                 tracing::debug!(master, "no answer to a renewal; asking the next master");

@@ -20,7 +20,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity as TlsIdentity, Uri};
 use x509_parser::pem::parse_x509_pem;
 
-const CONNECT: Duration = Duration::from_secs(1);
+/// TCP's handshake.
+pub(crate) const CONNECT: Duration = Duration::from_secs(1);
 /// TCP's handshake and that of TLS.
 const HANDSHAKE: Duration = Duration::from_secs(2);
 /// The first renewal is answered within this, if any master can.
@@ -62,7 +63,7 @@ impl Identity {
         let tls = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(&self.ca))
             .identity(TlsIdentity::from_pem(&self.certificate, &self.key));
-        Endpoint::new(format!("https://{master}"))?.connect_timeout(CONNECT).tcp_nodelay(true).tls_config(tls)
+        Endpoint::new(format!("https://{master}"))?.tls_config(tls)
     }
 }
 
@@ -169,7 +170,7 @@ impl Client {
     }
 }
 
-/// Connects, or gives up: the endpoint's own bound ends with TCP's handshake, and a master that is lost during that of TLS
+/// Connects, or gives up: the connector's own bound ends with TCP's handshake, and a master that is lost during that of TLS
 /// never says another word.
 pub(crate) async fn reach(endpoint: &Endpoint) -> Result<Channel, String> {
     match tokio::time::timeout(HANDSHAKE, endpoint.connect_with_connector(tower::service_fn(connect))).await {
@@ -179,7 +180,8 @@ pub(crate) async fn reach(endpoint: &Endpoint) -> Result<Channel, String> {
 }
 
 async fn connect(to: Uri) -> std::io::Result<TokioIo<TcpStream>> {
-    let stream = TcpStream::connect(to.authority().map_or("", |address| address.as_str())).await?;
+    let address = to.authority().map_or("", |address| address.as_str());
+    let stream = tokio::time::timeout(CONNECT, TcpStream::connect(address)).await??;
     stream.set_nodelay(true)?;
     raftsman_runtime::resend_soon(stream.as_fd());
     Ok(TokioIo::new(stream))
@@ -207,7 +209,7 @@ mod tests {
         // Connections are made to it, and nobody ever answers.
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = silent.local_addr().unwrap();
-        let endpoint = Endpoint::new(format!("https://{address}")).unwrap().connect_timeout(CONNECT);
+        let endpoint = Endpoint::new(format!("https://{address}")).unwrap();
         let endpoint = endpoint.tls_config(ClientTlsConfig::new().domain_name("m1")).unwrap();
         let error = reach(&endpoint).await.unwrap_err();
         assert!(error.contains("not ready within"), "{error}");

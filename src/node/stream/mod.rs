@@ -8,7 +8,7 @@ mod outbox;
 mod session;
 
 pub use cache::Cache;
-pub(crate) use client::reach;
+pub(crate) use client::{CONNECT, reach};
 pub use client::{Client, Identity};
 pub use desired::{Desired, Told};
 pub use outbox::Outbox;
