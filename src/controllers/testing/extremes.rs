@@ -179,7 +179,7 @@ fn nodes(dice: &mut Dice, cluster: &mut Cluster) {
             "status": {
                 "allocatable": {"cpu": "4", "memory": "8Gi", "pods": "110"},
                 "conditions": [{"type": "Ready", "status": dice.any(&["True", "True", "False", "Unknown"])}],
-                "images": [{"names": ["i"], "sizeBytes": 1}],
+                "images": [{"names": ["i:latest"], "sizeBytes": 1}],
             },
         });
         cluster.put(dice.vary(

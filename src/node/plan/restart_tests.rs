@@ -86,7 +86,7 @@ fn all_containers_are_killed_and_start_again_in_their_order() {
     runs[4] = exited("init", 1, 12, 13, 0);
     assert_eq!(outcome(&pod, &runs, &memory), "Running, start side 1");
     runs.push(running("side", 1, 14));
-    assert_eq!(outcome(&pod, &runs, &memory), "Running, start a 1");
+    assert_eq!(outcome(&pod, &runs, &memory), "Running, start a 1, start b 1");
     runs.push(running("a", 1, 15));
     assert_eq!(outcome(&pod, &runs, &memory), "Running, start b 1");
     runs.push(running("b", 1, 15));
