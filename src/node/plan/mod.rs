@@ -16,6 +16,7 @@ mod message;
 mod next;
 mod phase;
 mod planner;
+mod replacing;
 mod resize;
 mod restart;
 mod run;
@@ -32,6 +33,7 @@ pub use memory::{ContainerMemory, Ending, FailedStart, ImageState, Memory, Retry
 pub use message::Message;
 pub use planner::{EVICTED, FORGOTTEN, plan};
 pub(crate) use planner::{full_name, hooked, removed};
+pub use replacing::untold_until;
 pub use resize::comes_and_goes;
 pub use run::{Run, RunState, runs};
 pub(crate) use status::is_final;

@@ -6,7 +6,7 @@ use super::shared::Shared;
 use crate::contain::{Again, caught};
 use crate::plan::{
     Allocation, Ending, Fence, ImageState, Input, Memory, Message, Plan, Rejection, Resizing, full_name, plan, removed,
-    status,
+    status, untold_until,
 };
 use crate::probe::{ProbeEvent, ProbeTasks};
 use crate::time::until;
@@ -252,10 +252,10 @@ impl Worker {
             self.tend_tokens(&wanted, observed.as_ref());
             self.tend_drivers(&wanted, observed.as_ref());
             self.tend_content(&wanted, observed.as_ref()).await;
-            self.report(&wanted, observed.as_ref(), network_ready);
+            let due = self.report(&wanted, observed.as_ref(), network_ready);
             // The phase may be a final one now.
             self.tend_host_ports(&wanted, observed.as_ref());
-            self.wait(plan.wake_at, &mut network, &mut told).await;
+            self.wait(plan.wake_at.into_iter().chain(due).min(), &mut network, &mut told).await;
         }
     }
 
@@ -291,13 +291,19 @@ impl Worker {
         Fence { fenced, holds, told: *self.shared.told.borrow() }
     }
 
-    fn report(&mut self, wanted: &Wanted, observed: Option<&Observed>, network_ready: bool) {
+    /// Gives the time at which a status that is held back is due.
+    fn report(&mut self, wanted: &Wanted, observed: Option<&Observed>, network_ready: bool) -> Option<Timestamp> {
         // A pod whose remains are gone has said its last word.
         if wanted.orphan || (observed.is_none() && self.memory.announced.contains(&removed())) {
-            return;
+            return None;
         }
-        let status = status(&self.input(wanted, observed, network_ready));
-        self.tell_status(wanted, status);
+        let input = self.input(wanted, observed, network_ready);
+        let due = untold_until(&input);
+        if due.is_none() {
+            let status = status(&input);
+            self.tell_status(wanted, status);
+        }
+        due
     }
 
     /// Takes in what has come meanwhile, without waiting.
