@@ -5,6 +5,7 @@
 #   scripts/bench.sh fairness [FLAGS]                        what a user who lists without end leaves another
 #   scripts/bench.sh scheduler [FLAGS]                       pods bound to 5,000 nodes that are only objects
 #   scripts/bench.sh pods [--containerd /usr/bin/containerd] real pods started and removed on a local cluster; as root
+#   scripts/bench.sh policies [FLAGS]                        a change among 1,000 network policies and 5,000 pods; as root
 #   scripts/bench.sh proxy [--nginx /usr/sbin/nginx]         the proxy for Ingresses, by wrk, beside nginx
 #   scripts/bench.sh store|failover|quiet|recovery [FLAGS]   this store alone (see raftsman bench --help)
 #   scripts/bench.sh recovery --objects 500000 --load N      a wiped member comes back while N writers go on: none may fail
@@ -20,7 +21,7 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
 profile=${PROFILE:-dev}
 
 fail() { echo "bench.sh: $*" >&2; exit 1; }
-[ $# -gt 0 ] || fail "what is to be measured? api, fairness, scheduler, pods, proxy, store, failover, quiet, recovery or etcd"
+[ $# -gt 0 ] || fail "what is to be measured? api, fairness, scheduler, pods, policies, proxy, store, failover, quiet, recovery or etcd"
 command -v cargo >/dev/null || fail "cargo is missing: install Rust 1.89 or later (https://rustup.rs)"
 command -v setpriv >/dev/null || fail "setpriv is missing: install util-linux"
 
@@ -51,7 +52,7 @@ else
   shift
 fi
 
-if [ "$what" = pods ]; then
+if [ "$what" = pods ] || [ "$what" = policies ]; then
   images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
   scripts/images.sh "$images" pause >&2
   flags=(--image "$images/pause.tar")

@@ -2,8 +2,9 @@
 
 use crate::member;
 use crate::scenario::{
-    ApiOptions, FailoverOptions, FairnessOptions, PodsOptions, ProxyOptions, QuietOptions, RecoveryOptions,
-    SchedulerOptions, StoreOptions, api, failover, fairness, pods, proxy, quiet, recovery, scheduler, store,
+    ApiOptions, FailoverOptions, FairnessOptions, PodsOptions, PoliciesOptions, ProxyOptions, QuietOptions,
+    RecoveryOptions, SchedulerOptions, StoreOptions, api, failover, fairness, pods, policies, proxy, quiet, recovery,
+    scheduler, store,
 };
 use clap::Subcommand;
 use std::path::PathBuf;
@@ -23,6 +24,8 @@ pub enum Command {
     Scheduler(SchedulerOptions),
     /// Pods started and removed on a local cluster: time and processor time, beside containerd if it is named; as root
     Pods(PodsOptions),
+    /// A change among thousands of network policies and pods: when it is in force on nodes, and what it costs them; as root
+    Policies(PoliciesOptions),
     /// The built-in proxy for Ingresses: requests for each second of processor time, beside nginx if it is named
     Proxy(ProxyOptions),
     /// Kill the leader again and again: time to the next acknowledged write through another member
@@ -54,6 +57,7 @@ pub async fn run(command: Command, urgent: fn(i32, bool)) -> anyhow::Result<Exit
             Command::Fairness(options) => fairness(&options).await,
             Command::Scheduler(options) => scheduler(&options).await,
             Command::Pods(options) => pods(&options).await,
+            Command::Policies(options) => policies(&options).await,
             Command::Proxy(options) => proxy(&options).await,
             Command::Failover(options) => failover(&options).await,
             Command::Quiet(options) => quiet(&options).await,

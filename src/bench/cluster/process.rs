@@ -88,7 +88,7 @@ pub(crate) fn own_usage() -> Usage {
     usage(Path::new("/proc/self"))
 }
 
-fn usage(process: &Path) -> Usage {
+pub(super) fn usage(process: &Path) -> Usage {
     let mut threads = BTreeMap::new();
     for task in std::fs::read_dir(process.join("task")).into_iter().flatten().flatten() {
         if let Some((name, cpu)) = stat(&task.path()) {

@@ -1,7 +1,7 @@
 //! Pods of containerd, by the calls that a kubelet makes, without kubelet and control plane.
 
-use super::{IMAGE, Runner};
-use crate::cluster::Process;
+use super::Runner;
+use crate::cluster::{PAUSE, Process};
 use crate::proto::cri::runtime_service_client::RuntimeServiceClient;
 use crate::proto::cri::{
     ContainerConfig, ContainerMetadata, CreateContainerRequest, Id, ImageSpec, LinuxPodSandboxConfig, Nothing,
@@ -58,7 +58,7 @@ state = {state}
 disabled_plugins = ["io.containerd.internal.v1.opt"]
 grpc.address = {socket}
 [plugins."io.containerd.grpc.v1.cri"]
-sandbox_image = "{IMAGE}"
+sandbox_image = "{PAUSE}"
 restrict_oom_score_adj = true
 cni = {{ bin_dir = {cni}, conf_dir = {networks} }}
 "#
@@ -109,7 +109,7 @@ impl Containerd {
             pod_sandbox_id: sandbox.id.clone(),
             config: Some(ContainerConfig {
                 metadata: Some(ContainerMetadata { name: "c".to_owned() }),
-                image: Some(ImageSpec { image: IMAGE.to_owned() }),
+                image: Some(ImageSpec { image: PAUSE.to_owned() }),
                 log_path: "c.log".to_owned(),
             }),
             sandbox_config: config,

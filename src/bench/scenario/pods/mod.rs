@@ -4,17 +4,15 @@ mod cluster;
 mod containerd;
 
 use super::median;
-use crate::cluster::own_usage;
+use crate::cluster::{LocalOptions, own_usage};
 use crate::report::{Machine, print};
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use async_trait::async_trait;
 use raftsman_cli::output::columns;
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// It waits, and ends when it is told to.
-const IMAGE: &str = "raftsman.local/pause:1";
 /// For anything that is measured.
 const PATIENCE: Duration = Duration::from_secs(600);
 /// What follows the last pod's start or end belongs to it: Events, status, files.
@@ -23,9 +21,8 @@ const AFTERMATH: Duration = Duration::from_secs(1);
 /// Settings of `bench pods`.
 #[derive(Debug, clap::Args)]
 pub struct PodsOptions {
-    /// The archive pause.tar that scripts/images.sh makes
-    #[arg(long, value_name = "FILE")]
-    image: PathBuf,
+    #[command(flatten)]
+    local: LocalOptions,
     /// Pods that are started at once; a node takes 110
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u16).range(1..=330))]
     pods: u16,
@@ -79,14 +76,13 @@ struct PodsReport {
 
 /// Measures and prints.
 pub(crate) async fn pods(options: &PodsOptions) -> anyhow::Result<()> {
-    ensure!(rustix::process::geteuid().is_root(), "bench pods runs containers: run it as root");
-    let image = options.image.canonicalize().with_context(|| format!("--image {}", options.image.display()))?;
     let machine = Machine::here();
     let directory = tempfile::Builder::new().prefix("bench-pods-").tempdir_in(&options.dir)?;
-    let ours = cluster::LocalCluster::up(&directory.path().join("raftsman"), &image).await?;
+    let ours = cluster::LocalCluster::up(&directory.path().join("raftsman"), &options.local).await?;
     let mut rows = vec![measure("raftsman", ours, options).await?];
     if let Some(program) = &options.containerd {
-        let theirs = containerd::Containerd::start(program, &options.cni, directory.path(), &image).await?;
+        let theirs =
+            containerd::Containerd::start(program, &options.cni, directory.path(), &options.local.image()?).await?;
         rows.push(measure("containerd", theirs, options).await?);
     }
     let report = PodsReport { machine, pods: options.pods, rows };

@@ -1,0 +1,73 @@
+//! A local cluster with real nodes.
+
+use super::process::usage;
+use anyhow::{Context, ensure};
+use raftsman_cli::connect::Cluster;
+use raftsman_cli::kubeconfig::Target;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const NAME: &str = "bench";
+
+/// The image that its nodes have: it waits, and ends when it is told to.
+pub(crate) const PAUSE: &str = "raftsman.local/pause:1";
+
+/// What a local cluster is made of.
+#[derive(Debug, clap::Args)]
+pub(crate) struct LocalOptions {
+    /// The archive pause.tar that scripts/images.sh makes
+    #[arg(long, value_name = "FILE")]
+    image: PathBuf,
+    /// The raftsman that is measured, such as another release [default: this one]
+    #[arg(long, value_name = "FILE")]
+    program: Option<PathBuf>,
+}
+
+impl LocalOptions {
+    /// The archive of [`PAUSE`].
+    pub(crate) fn image(&self) -> anyhow::Result<PathBuf> {
+        self.image.canonicalize().with_context(|| format!("--image {}", self.image.display()))
+    }
+}
+
+/// Three masters and three nodes, which go when this is dropped.
+pub(crate) struct LocalHosts {
+    program: PathBuf,
+    dir: PathBuf,
+}
+
+impl LocalHosts {
+    /// Starts them with their state in this directory and the archive of [`PAUSE`] loaded.
+    pub(crate) async fn up(dir: &Path, options: &LocalOptions) -> anyhow::Result<(Self, Cluster)> {
+        ensure!(rustix::process::geteuid().is_root(), "this measurement runs containers: run it as root");
+        // Its `down` would end somebody else's.
+        ensure!(!Path::new(&format!("/run/netns/{NAME}-m1")).exists(), "a local cluster is named {NAME} already");
+        let (image, program) = (options.image()?, options.program.clone().map_or_else(std::env::current_exe, Ok)?);
+        let hosts = Self { program, dir: dir.to_owned() };
+        let up = hosts.command("up").args(["--no-sample", "--image"]).arg(image).output()?;
+        ensure!(up.status.success(), "raftsman up: {}", String::from_utf8_lossy(&up.stderr).trim());
+        let target = Target { kubeconfig: Some(dir.join("admin.kubeconfig")), ..Target::default() };
+        Ok((hosts, Cluster::open(&target).await?))
+    }
+
+    /// The processor time that a host's process has used.
+    pub(crate) fn cpu(&self, host: &str) -> anyhow::Result<Duration> {
+        let pid =
+            std::fs::read_to_string(self.dir.join(host).join("pid")).with_context(|| format!("the pid of {host}"))?;
+        Ok(usage(&Path::new("/proc").join(pid.trim())).cpu)
+    }
+
+    fn command(&self, verb: &str) -> std::process::Command {
+        let mut command = std::process::Command::new(&self.program);
+        command.args([verb, "--name", NAME, "--dir"]).arg(&self.dir).env_remove("KUBECONFIG");
+        command
+    }
+}
+
+impl Drop for LocalHosts {
+    fn drop(&mut self) {
+        if !self.command("down").output().is_ok_and(|output| output.status.success()) {
+            eprintln!("something may be left: raftsman down --name {NAME} --dir {}", self.dir.display());
+        }
+    }
+}
