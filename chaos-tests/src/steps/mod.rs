@@ -21,6 +21,7 @@ mod extending;
 mod failover;
 mod families;
 mod fencing;
+mod file_server;
 mod history;
 mod ingress;
 mod isolation;
@@ -180,6 +181,7 @@ fn losses() -> Vec<(&'static str, Step)> {
         ("statefulset: a lost node keeps its identity", stateful_set::lost_node),
         ("node loss: pods move, the Service forgets the dead", node_loss::moves),
         ("node loss: a node is deleted, and comes back", node_loss::deleted),
+        ("storage: a file server dies, and holds up no other pod", file_server::dies),
         ("load balancer: an address outlives its node", balancer::moves),
         ("chaos run: machines elsewhere are broken, and come back", trial::elsewhere),
         ("backup: the leader makes them by itself", scheduled::made),

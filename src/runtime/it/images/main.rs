@@ -4,6 +4,7 @@
 #[path = "../kit/mod.rs"]
 mod kit;
 
+mod power;
 mod pulls;
 mod registry;
 mod shared;
