@@ -119,6 +119,11 @@ fn groups(all: &[Resource]) -> Vec<(&'static str, &'static str)> {
     ordered.into_iter().map(|(group, _, version)| (group, version)).collect()
 }
 
+/// Groups with their versions, the core group among them, but for that of usage: who brings a server of metrics names it.
+pub fn own_versions(kinds: &Kinds) -> BTreeSet<(&'static str, &'static str)> {
+    resources(kinds).iter().map(|one| (one.group, one.version)).filter(|(group, _)| *group != usage::GROUP).collect()
+}
+
 fn group_json(all: &[Resource], group: &str) -> Value {
     let versions: Vec<Value> = groups(all)
         .into_iter()

@@ -35,6 +35,7 @@ mod writes;
 
 pub(crate) use answer::Answer;
 pub(crate) use body::{Body, pieces, whole};
+pub use discovery::own_versions;
 pub(crate) use front::{Asked, Front};
 pub use operations::{Operation, Operations};
 pub(crate) use params::Params;

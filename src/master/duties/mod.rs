@@ -7,6 +7,7 @@ mod executor;
 mod extenders;
 mod kubernetes;
 mod lead;
+mod local_services;
 mod ready;
 mod services;
 mod signing;

@@ -1,6 +1,6 @@
 //! What servers of further API groups need: whether they answer, and how they know that a master speaks to them.
 
-use super::{ApiExecutor, tables};
+use super::{ApiExecutor, local_services, tables};
 use raftsman_api::kind::Subresource;
 use raftsman_api::status::Status;
 use raftsman_api::value::At;
@@ -15,15 +15,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-const CONTROLLER: &str = "apiservice-status-available-controller";
-/// API services, and what leads to their servers.
-const LEADING_THERE: &[&str] = &["apiregistration.k8s.io/apiservices", "services", "discovery.k8s.io/endpointslices"];
+pub(super) const CONTROLLER: &str = "apiservice-status-available-controller";
+pub(super) const API_SERVICES: &str = "apiregistration.k8s.io/apiservices";
+/// API services, the kinds that have some, and what leads to their servers.
+const LEADING_THERE: &[&str] =
+    &[API_SERVICES, raftsman_api::custom::DEFINITIONS, "services", "discovery.k8s.io/endpointslices"];
 /// Between two looks while nothing is written.
 const EVERY: Duration = Duration::from_secs(10);
 /// Between two looks in any case.
 const REST: Duration = Duration::from_millis(500);
 
-/// Keeps the condition `Available` of API services, and the ConfigMap that tells their servers whom to believe.
+/// Keeps the masters' own API services, the condition `Available` of the others, and the ConfigMap that tells their servers whom to believe.
 pub struct ApiServices {
     pub api: Arc<Api>,
     pub nodes: Arc<NodeClients>,
@@ -39,6 +41,7 @@ impl ApiServices {
         loop {
             let view = self.api.store().view();
             let mut plan = Vec::from_iter(introduce(&view, &self.members.borrow(), &self.ca));
+            plan.extend(local_services::plan(&view, &self.api.kinds(&view)));
             let now = time::seconds(jiff::Timestamp::now());
             for (object, answered) in answering(&self.api, &self.nodes).await {
                 plan.extend(tell(&object, answered.err().as_ref(), &now));
