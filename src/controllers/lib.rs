@@ -44,6 +44,7 @@ pub mod pods;
 mod queue;
 mod replicas;
 mod resource_quota;
+mod rights;
 mod root_ca;
 mod runner;
 mod scale;

@@ -322,7 +322,7 @@ impl Cluster {
         let graceful = object.text("kind") == "Pod"
             && object.has("spec.nodeName")
             && grace != Some(0)
-            && !matches!(object.text("status.phase"), "Succeeded" | "Failed");
+            && !crate::pods::is_terminal(&object);
         if finalizers.is_empty() && !graceful && !namespace {
             return self.remove(&key);
         }
@@ -346,6 +346,9 @@ impl Cluster {
     pub fn step(&mut self, controller: &dyn Controller, key: &Key) -> Plan {
         let now = self.now();
         let plan = controller.plan(&self.view(), key, &now);
+        for action in plan.actions() {
+            assert!(action.is_allowed_to(controller.name()), "{} has no right to {action}", controller.name());
+        }
         for chain in plan.all_chains() {
             for action in chain {
                 if self.execute(action).is_err() {

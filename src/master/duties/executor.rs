@@ -85,6 +85,13 @@ fn refused(status: Status) -> ExecuteError {
 #[async_trait::async_trait]
 impl Executor for ApiExecutor {
     async fn execute(&self, controller: &str, action: &Action) -> Result<(), ExecuteError> {
+        if !action.is_allowed_to(controller) {
+            return Err(ExecuteError::Refused(format!(
+                "{controller} has no right to {} {}",
+                action.verb(),
+                action.key()
+            )));
+        }
         let caller = self.caller(controller);
         let options = WriteOptions::default();
         let result = match action {
@@ -139,6 +146,24 @@ impl Executor for ApiExecutor {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_controllers::objects::{CONFIG_MAPS, NAMESPACES};
+
+    #[tokio::test]
+    async fn a_write_beyond_the_rights_of_a_duty_is_refused() {
+        let store = Arc::new(raftsman_store::memory::MemoryStore::default());
+        let api = Api::new(store, raftsman_apiserver::ApiConfig::default());
+        let executor = ApiExecutor::new(api.clone(), None);
+        let create = |kind: &str, key: Key| {
+            let metadata = json!({ "name": key.name() });
+            Action::Create { key, object: json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata }) }
+        };
+        let namespace = create("Namespace", Key::new(&NAMESPACES, "", "own"));
+        assert!(executor.execute("first-objects-controller", &namespace).await.is_ok());
+        let map = create("ConfigMap", Key::new(&CONFIG_MAPS, "own", "a"));
+        assert!(matches!(executor.execute("job-controller", &map).await, Err(ExecuteError::Refused(_))));
+        assert!(api.store().view().get(map.key()).is_none());
+        assert!(executor.execute("bootstrap-signer", &map).await.is_ok());
+    }
 
     #[test]
     fn fields_belong_to_programs_that_tools_know() {
