@@ -1,6 +1,7 @@
 //! What PodDisruptionBudgets allow: whether a pod may be evicted, and what then becomes of its budget. Pure, for the eviction
 //! subresource, which asks, and for the controller that keeps the budgets' status.
 
+use crate::pod::{PodState, is_ready, is_terminal};
 use crate::selector::Selector;
 use crate::status::Status;
 use jiff::{SignedDuration, Timestamp};
@@ -44,9 +45,7 @@ pub fn selector(budget: &PodDisruptionBudget) -> Option<Selector> {
 
 /// Judges the eviction of a pod, given the budgets of its namespace.
 pub fn judge(pod: &Pod, budgets: &[&PodDisruptionBudget], now: Timestamp) -> Verdict {
-    let status = pod.status.as_ref();
-    let phase = status.and_then(|status| status.phase.as_deref()).unwrap_or("");
-    if matches!(phase, "Succeeded" | "Failed" | "Pending") || pod.metadata.deletion_timestamp.is_some() {
+    if is_terminal(pod) || pod.phase() == "Pending" || pod.metadata.deletion_timestamp.is_some() {
         return Verdict::Free;
     }
     let labels = pod.metadata.labels.as_ref();
@@ -60,10 +59,8 @@ pub fn judge(pod: &Pod, budgets: &[&PodDisruptionBudget], now: Timestamp) -> Ver
             "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
         return Verdict::Refused(Box::new(Status::new(500, "", message)));
     }
-    let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let ready = conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True");
     let held = budget.status.clone().unwrap_or_default();
-    if !ready {
+    if !is_ready(pod) {
         let policy = budget.spec.as_ref().and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
         let (healthy, desired) = (held.current_healthy.unwrap_or(0), held.desired_healthy.unwrap_or(0));
         if policy == Some("AlwaysAllow") || healthy >= desired && desired > 0 {

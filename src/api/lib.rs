@@ -34,6 +34,7 @@ pub mod openapi;
 pub mod patch;
 pub mod pod;
 pub mod pod_security;
+mod pod_state;
 pub mod propagation;
 pub mod quantity;
 pub mod quota;

@@ -1,24 +1,15 @@
 //! What several rooms ask of a pod's JSON.
 
-use crate::meta;
 use crate::quantity::Quantity;
 use crate::value::At;
 use k8s_openapi::api::core::v1::PodSpec;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+pub use crate::pod_state::{PodState, is_ready, is_terminal, is_terminal_phase};
+
 /// Conditions that a node sets while they hold and takes away after that.
 pub const RESIZE_CONDITIONS: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
-
-/// The condition `Ready` is true.
-pub fn is_ready(pod: &Value) -> bool {
-    meta::condition_is_true(pod, "Ready")
-}
-
-/// It has ended: phase `Succeeded` or `Failed`.
-pub fn is_terminal(pod: &Value) -> bool {
-    matches!(pod.text("status.phase"), "Succeeded" | "Failed")
-}
 
 /// A container that starts with the init containers and stays.
 pub fn is_sidecar(container: &Value) -> bool {

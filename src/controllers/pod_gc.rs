@@ -173,7 +173,7 @@ fn end(object: &Object, pod: &Pod, lost: bool, fenced: bool, now: &Now) -> Vec<A
 impl PodGc {
     /// Ended pods beyond the threshold: evicted ones first, then the oldest. Told by extracted fields: nothing is decoded unless there are too many.
     fn ended(&self, view: &View) -> Vec<Arc<Object>> {
-        let ended = |pod: &&Arc<Object>| matches!(pod.meta.field("status.phase"), Some("Succeeded" | "Failed"));
+        let ended = |pod: &&Arc<Object>| pods::has_ended(pod);
         let mut pods: Vec<Arc<Object>> = view.list(&PODS, None).filter(ended).cloned().collect();
         let excess = pods.len().saturating_sub(self.terminated_threshold);
         if self.terminated_threshold == 0 || excess == 0 {

@@ -7,8 +7,11 @@ use crate::{Action, Key, Now, conditions};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodCondition, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_api::pod::{PodState, is_terminal_phase};
 use raftsman_state::{Object, View};
 use std::time::Duration;
+
+pub use raftsman_api::pod::{is_ready, is_terminal};
 
 /// Pods of one owner that may wait for a node at once.
 const WAIT_MOST: usize = 5000;
@@ -79,12 +82,12 @@ pub(crate) fn free_key(view: &View, now: &Now, namespace: &str, prefix: &str, sa
 
 /// Its phase; the empty string before there is one.
 pub fn phase(pod: &Pod) -> &str {
-    pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or("")
+    pod.phase()
 }
 
-/// It ran to its end.
-pub fn is_terminal(pod: &Pod) -> bool {
-    matches!(phase(pod), "Succeeded" | "Failed")
+/// It has ended, by what is known of it without decoding.
+pub(crate) fn has_ended(pod: &Object) -> bool {
+    pod.meta.field("status.phase").is_some_and(is_terminal_phase)
 }
 
 /// Being deleted.
@@ -100,11 +103,6 @@ pub fn is_active(pod: &Pod) -> bool {
 /// A condition by type.
 pub fn condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
     pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == kind)
-}
-
-/// The condition `Ready` is true.
-pub fn is_ready(pod: &Pod) -> bool {
-    condition(pod, "Ready").is_some_and(|ready| ready.status == "True")
 }
 
 /// Since when it is ready.

@@ -53,7 +53,7 @@ pub(super) fn describe(page: &mut Page, node: &Value, pods: &Value) {
 
 /// What pods that have not ended ask for and may use, beside what there is for pods.
 fn allocated(page: &mut Page, there: &Value, pods: &Value) {
-    let ended = |pod: &Value| matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed"));
+    let ended = |pod: &Value| raftsman_api::pod::is_terminal(pod);
     let sum = |of: fn(&Value) -> Resources| {
         let mut all = Resources::new();
         for pod in items(&pods["items"]).filter(|pod| !ended(pod)) {

@@ -94,7 +94,7 @@ async fn running(cluster: &Cluster, options: &ExecOptions) -> anyhow::Result<Val
         };
         let pod = if found.is_empty() { bail!("it has no pods") } else { found.swap_remove(0) };
         let phase = pod["status"]["phase"].as_str().unwrap_or_default();
-        if matches!(phase, "Succeeded" | "Failed") {
+        if raftsman_api::pod::is_terminal_phase(phase) {
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();
             bail!("cannot exec into a container in a completed pod; {name} is {phase}");
         }

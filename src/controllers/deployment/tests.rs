@@ -347,7 +347,7 @@ proptest! {
             let sets = world.cluster.names(&REPLICA_SETS);
             let ready = |world: &World| {
                 let pods = world.cluster.view();
-                let pods = pods.list(&PODS, None).filter(|pod| crate::pods::is_ready(&pod.typed(raftsman_api::kind::read).unwrap())).count();
+                let pods = pods.list(&PODS, None).filter(|pod| crate::pods::is_ready(&pod.typed(raftsman_api::kind::read::<k8s_openapi::api::core::v1::Pod>).unwrap())).count();
                 i64::try_from(pods).unwrap()
             };
             let before = ready(&world);

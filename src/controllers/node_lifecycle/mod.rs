@@ -106,7 +106,7 @@ impl Controller for NodeLifecycle {
 
 /// A pod on a node that is not ready serves nobody.
 fn not_ready(object: &Object, now: &Now) -> Vec<Action> {
-    let Some(pod) = objects::decode::<Pod>(object).filter(|pod| pods::is_ready(pod)) else {
+    let Some(pod) = objects::decode::<Pod>(object).filter(pods::is_ready) else {
         return Vec::new();
     };
     let mut conditions = pod.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();

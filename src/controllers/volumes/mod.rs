@@ -119,8 +119,7 @@ impl Controller for Volumes {
                 keys.extend(volumes.map(|volume| volume.key.clone()));
             }
         } else if key.resource == *PODS {
-            let over =
-                change.deleted || matches!(change.object.meta.field("status.phase"), Some("Succeeded" | "Failed"));
+            let over = change.deleted || crate::pods::has_ended(&change.object);
             for (_, claim) in change.object.meta.index.iter().filter(|(index, _)| over && **index == *POD_CLAIM) {
                 if let Some((namespace, name)) = claim.split_once('/') {
                     keys.push(Key::new(&CLAIMS, namespace, name));

@@ -14,7 +14,7 @@ pub fn pod_status(pod: &Value, uid: &str, reported: &Value) -> Option<Value> {
     let mut merged = pod.clone();
     let old = &pod["status"];
     let mut status = reported.clone();
-    if let Some(phase) = old["phase"].as_str().filter(|phase| matches!(*phase, "Succeeded" | "Failed"))
+    if let Some(phase) = old["phase"].as_str().filter(|phase| raftsman_api::pod::is_terminal_phase(phase))
         && status["phase"] != phase
     {
         // Whoever ended it said why, and the agent does not know of it yet.

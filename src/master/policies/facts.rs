@@ -81,7 +81,7 @@ impl PodFacts {
         // Not the shared typed form: that would stay in memory for as long as the pod is as it is.
         let Pod { spec, status } = serde_json::from_slice(&object.json)?;
         let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
-        let ended = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
+        let ended = status.phase.as_deref().is_some_and(raftsman_api::pod::is_terminal_phase);
         let Some(node) = spec.node_name.filter(|node| !node.is_empty() && !ended) else { return Ok(None) };
         if spec.host_network == Some(true) {
             return Ok(None);

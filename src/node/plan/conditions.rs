@@ -99,7 +99,7 @@ pub(super) fn conditions(
         Verdict { kind: "PodScheduled", holds: true, why: None },
     ];
     let before = before.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let ended = matches!(phase, "Succeeded" | "Failed");
+    let ended = raftsman_api::pod::is_terminal_phase(phase);
     let resizes = resize::conditions(input).into_iter().filter(|_| !ended);
     let resizes = resizes.map(|(kind, why)| Verdict { kind, holds: true, why });
     let ending = input.memory.ending.as_ref().filter(|ending| ending.disrupts);

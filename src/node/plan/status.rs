@@ -76,5 +76,5 @@ pub fn status(input: &Input<'_>) -> PodStatus {
 
 /// Nothing of it runs any more, nor will.
 pub(crate) fn is_final(status: &PodStatus) -> bool {
-    matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"))
+    status.phase.as_deref().is_some_and(raftsman_api::pod::is_terminal_phase)
 }

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 pub type HostPorts = BTreeMap<String, Vec<HostPort>>;
 
 fn final_phase(phase: Option<&String>) -> bool {
-    phase.is_some_and(|phase| matches!(phase.as_str(), "Succeeded" | "Failed"))
+    phase.is_some_and(|phase| raftsman_api::pod::is_terminal_phase(phase))
 }
 
 fn protocol(name: Option<&str>) -> Protocol {

@@ -187,7 +187,7 @@ impl Kind for Pod {
 
     fn deletion_grace(object: &Value) -> DeletionGrace {
         // A pod that no node has, or that has ended, has nobody to wait for.
-        if object.text("spec.nodeName").is_empty() || matches!(object.text("status.phase"), "Succeeded" | "Failed") {
+        if object.text("spec.nodeName").is_empty() || crate::pod::is_terminal(object) {
             return DeletionGrace::Immediate;
         }
         match object.int("spec.terminationGracePeriodSeconds").unwrap_or(30) {
