@@ -20,6 +20,9 @@ const NETWORK_PATIENCE: Duration = Duration::from_secs(1);
 /// A pod that goes waits so long for a volume that is being prepared.
 const VOLUME_PATIENCE: Duration = Duration::from_secs(30);
 
+/// A pod that ran is shown as terminating for at least so long: clients that delete it and look again expect to find it.
+const TERMINATING: Duration = Duration::from_millis(250);
+
 /// `status.reason` of a pod that would change its node's kernel.
 const SYSCTL_FORBIDDEN: &str = "SysctlForbidden";
 
@@ -121,7 +124,10 @@ fn overdue(input: &Input<'_>, plan: &mut Plan) -> Option<String> {
 /// Its deletion was asked for.
 fn end(input: &Input<'_>, plan: &mut Plan) {
     if input.observed.is_none() && input.memory.removal.is_none() && input.memory.announced.contains(&removed()) {
-        plan.act(PodAction::Gone);
+        match input.memory.ending_since.map(|since| after(since, TERMINATING)) {
+            Some(shown) if shown > input.now && !input.orphan => plan.wake(shown),
+            _ => plan.act(PodAction::Gone),
+        }
         return;
     }
     if !stop_all(input, plan, "Stopping container") || !removable(input, plan) {
