@@ -29,6 +29,8 @@ pub struct Attempts {
     /// In this round.
     made: usize,
     missed: Vec<SocketAddr>,
+    /// Asked again only if no other is well.
+    doubted: Vec<SocketAddr>,
     waited: bool,
     /// In all rounds.
     pub all: usize,
@@ -40,7 +42,7 @@ impl Attempts {
         loop {
             let Round { pods, patience } = ROUNDS.get(self.round)?;
             if self.made < *pods
-                && let Some(endpoint) = pool.pick(&self.missed, clock)
+                && let Some(endpoint) = self.pick(pool, clock)
             {
                 self.made += 1;
                 self.all += 1;
@@ -58,8 +60,47 @@ impl Attempts {
         }
     }
 
+    fn pick(&self, pool: &Pool, clock: Clock) -> Option<Arc<Endpoint>> {
+        if !self.doubted.is_empty()
+            && let Some(other) = pool.pick(&[&self.missed[..], &self.doubted].concat(), clock)
+            && !other.is_avoided(clock)
+        {
+            return Some(other);
+        }
+        pool.pick(&self.missed, clock)
+    }
+
     /// A pod is not asked again in this round.
     pub fn missed(&mut self, address: SocketAddr) {
         self.missed.push(address);
+    }
+
+    /// A connection that was open broke: the pod may have died, or only have closed it at this moment.
+    pub fn doubted(&mut self, address: SocketAddr) {
+        self.doubted.push(address);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use crate::plan::table::{Backend, Protocol};
+    use crate::plan::world::Name;
+
+    #[tokio::test]
+    async fn a_pod_whose_connection_broke_is_asked_again_only_when_no_other_is_left() {
+        let backend = Backend { service: Name::default(), port: 80, protocol: Protocol::Http };
+        let (pool, clock) = (Pool::new(backend, 1), Clock::default());
+        let [dying, well] = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
+        pool.set(&[dying, well]);
+        let mut attempts = Attempts::default();
+        attempts.doubted(dying);
+        // Whoever's turn it is.
+        for _ in 0..2 {
+            assert_eq!(attempts.next(&pool, clock).await.unwrap().0.address, well);
+        }
+        attempts.missed(well);
+        assert_eq!(attempts.next(&pool, clock).await.unwrap().0.address, dying);
     }
 }

@@ -121,8 +121,9 @@ pub async fn forward(
         if matches!(missed, Missed::Late) {
             return Err(Failure::Late);
         }
-        // A connection that was open may have been closed at this moment: the pod gets another chance by a new one.
-        if !reused {
+        if reused {
+            attempts.doubted(endpoint.address);
+        } else {
             endpoint.avoid(worker.shared.clock);
             attempts.missed(endpoint.address);
         }

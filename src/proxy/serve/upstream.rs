@@ -220,7 +220,7 @@ impl Endpoint {
         }
     }
 
-    fn is_avoided(&self, clock: Clock) -> bool {
+    pub(super) fn is_avoided(&self, clock: Clock) -> bool {
         // Most never failed, and need no clock.
         self.failures.load(Ordering::Relaxed) != 0 && self.avoided_until.load(Ordering::Relaxed) > clock.now()
     }
