@@ -231,7 +231,7 @@ fn deletion_stops_removes_and_tells() {
     memory.announced.insert(removed());
     assert_eq!(words(&pod, None, &memory, 12), ["gone"]);
     memory.ending_since = Some(at(12));
-    assert_eq!(words(&pod, None, &memory, 12), [""; 0], "who has just deleted it may still look at it");
+    assert_eq!(words(&pod, None, &memory, 12), ["wake 12"], "who has just deleted it may still look at it");
     assert_eq!(words(&pod, None, &memory, 13), ["gone"]);
     memory.removal = Some(Retry::next(None, at(12), "x", String::new()));
     assert_eq!(words(&pod, None, &memory, 13), ["remove"]);
