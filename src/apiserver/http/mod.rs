@@ -28,6 +28,7 @@ mod server;
 mod store_status;
 mod table;
 mod tls;
+mod turns;
 mod verbs;
 mod version;
 mod watch;

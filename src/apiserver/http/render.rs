@@ -4,6 +4,7 @@ use super::answer::{self, Answer, GZIP_FROM};
 use super::body::pieces;
 use super::negotiate::{Encoding, Format, Shape};
 use super::table::{self, Include};
+use super::turns::turn;
 use crate::read::{Event, Listing};
 use crate::write::{Api, Target};
 use crate::{cbor, protobuf};
@@ -19,7 +20,6 @@ use raftsman_state::Object;
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::sync::Arc;
-use tokio::task::yield_now;
 
 /// Pieces of a long list, in bytes. Other tasks have their turn after each.
 const PIECE: usize = 64 * 1024;
@@ -202,7 +202,7 @@ async fn messages(
     let mut messages = Vec::with_capacity(objects.len());
     for some in objects.chunks(WRITTEN) {
         if !messages.is_empty() {
-            yield_now().await;
+            turn().await;
         }
         for object in some {
             messages.push(protobuf::message(api_version, item, &whole(kind, object))?.into());
@@ -229,7 +229,7 @@ fn in_turns(source: impl Iterator<Item = Bytes> + Send + 'static) -> impl Stream
     stream::unfold((source, false), |(mut source, mut begun)| async move {
         loop {
             if std::mem::replace(&mut begun, true) {
-                yield_now().await;
+                turn().await;
             }
             let piece = source.next()?;
             if !piece.is_empty() {
