@@ -6,6 +6,7 @@ use crate::jsonpath::Template;
 use crate::kind::{KindInfo, Strategy, Subresource, kept, kept_all};
 use crate::meta;
 use crate::value::At;
+use crate::version::Priority;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -79,7 +80,22 @@ fn kind(definition: &Value, version: &Value, storage: Option<Arc<CustomKind>>, s
         scale,
         converter: (definition.text("spec.conversion.strategy") == "Webhook")
             .then(|| definition.at("spec.conversion.webhook").clone()),
+        deprecation: version.flag("deprecated").then(|| deprecation(definition, version)),
         storage,
         since,
     }
+}
+
+/// The version's own words, or ones that name the best of the versions that stay, if that is a better one.
+fn deprecation(definition: &Value, version: &Value) -> String {
+    if let Some(own) = version.at("deprecationWarning").as_str() {
+        return own.to_owned();
+    }
+    let (group, kind) = (definition.text("spec.group"), definition.text("status.acceptedNames.kind"));
+    let name = version.text("name");
+    let staying = definition.list("spec.versions").iter().filter(|one| one.flag("served") && !one.flag("deprecated"));
+    let best = staying.map(|one| one.text("name")).min_by_key(|name| Priority::of(name));
+    let better = best.filter(|best| Priority::of(best) < Priority::of(name));
+    let advice = better.map(|better| format!("; use {group}/{better} {kind}")).unwrap_or_default();
+    format!("{group}/{name} {kind} is deprecated{advice}")
 }

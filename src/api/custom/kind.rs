@@ -27,6 +27,8 @@ pub struct CustomKind {
     pub(super) storage: Option<Arc<CustomKind>>,
     /// See [`Strategy::converter`].
     pub(super) converter: Option<Value>,
+    /// See [`Strategy::deprecation`].
+    pub(super) deprecation: Option<String>,
     /// The revision of the definition. Objects that were written since are as it wants them.
     pub(super) since: u64,
 }
@@ -61,6 +63,10 @@ impl Strategy for CustomKind {
 
     fn stored_as(&self) -> Option<&dyn Strategy> {
         self.storage.as_deref().map(|storage| storage as &dyn Strategy)
+    }
+
+    fn deprecation(&self) -> Option<&str> {
+        self.deprecation.as_deref()
     }
 
     fn converter(&self) -> Option<&Value> {

@@ -109,6 +109,15 @@ pub struct KindInfo {
 }
 
 impl KindInfo {
+    /// The kind that discovery and OpenAPI name for its part `proxy`.
+    pub fn proxy_options(&self) -> &'static str {
+        match self.plural {
+            "pods" => "PodProxyOptions",
+            "nodes" => "NodeProxyOptions",
+            _ => "ServiceProxyOptions",
+        }
+    }
+
     /// `apps/v1`, or `v1` for core.
     pub fn api_version(&self) -> String {
         if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }

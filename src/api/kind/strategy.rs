@@ -101,6 +101,9 @@ pub trait Strategy: Send + Sync + 'static {
     /// What is valid and yet not what the user may expect: told with the answer to a write.
     fn warnings(&self, object: &Value) -> Vec<String>;
 
+    /// What everybody is told who asks for this version of the kind, if it is on its way out.
+    fn deprecation(&self) -> Option<&str>;
+
     /// Who turns objects of another version into this one, where it takes more than another `apiVersion`
     /// (`spec.conversion.webhook` of a definition).
     fn converter(&self) -> Option<&Value> {

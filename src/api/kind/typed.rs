@@ -41,6 +41,9 @@ pub trait Kind: Send + Sync + 'static {
     /// A replacement of what is not there creates it (upstream `AllowCreateOnUpdate`).
     const CREATES_ON_UPDATE: bool = false;
 
+    /// See [`Strategy::deprecation`].
+    const DEPRECATION: Option<&'static str> = None;
+
     /// Group, version and plural of the kind as which its objects are stored, if it is another version of the same.
     const STORED_AS: Option<[&'static str; 3]> = None;
 
@@ -333,6 +336,10 @@ impl<K: Kind> Strategy for Typed<K> {
 
     fn orphans_by_default(&self) -> bool {
         K::ORPHANS_BY_DEFAULT
+    }
+
+    fn deprecation(&self) -> Option<&str> {
+        K::DEPRECATION
     }
 
     fn returns_deleted(&self) -> bool {

@@ -32,6 +32,9 @@ impl Kind for Endpoints {
 
     const CREATES_ON_UPDATE: bool = true;
 
+    const DEPRECATION: Option<&'static str> =
+        Some("v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice");
+
     const COLUMNS: &'static [Column] =
         &[NAME, text("Endpoints", "The set of all endpoints is the union of all subsets."), AGE];
 

@@ -29,7 +29,7 @@ impl Kind for Node {
         short_names: &["no"],
         categories: &[],
         namespaced: false,
-        subresources: &[Subresource::Status],
+        subresources: &[Subresource::Status, Subresource::Proxy],
         counts_generations: false,
     };
 

@@ -74,10 +74,7 @@ fn operations_of(part: Subresource, mut about: About<'_>) -> Vec<(&'static str, 
         Subresource::Exec => Some((["", "v1", "PodExecOptions"], "")),
         Subresource::Attach => Some((["", "v1", "PodAttachOptions"], "")),
         Subresource::PortForward => Some((["", "v1", "PodPortForwardOptions"], "")),
-        Subresource::Proxy => {
-            let options = if about.info.plural == "pods" { "PodProxyOptions" } else { "ServiceProxyOptions" };
-            Some((["", "v1", options], ""))
-        }
+        Subresource::Proxy => Some((["", "v1", about.info.proxy_options()], "")),
         Subresource::Log => Some((about.identity, "")),
         _ => None,
     };

@@ -63,6 +63,22 @@ async fn clients_are_told_that_there_are_no_definitions() {
     assert_eq!((none["kind"].as_str(), &none["items"]), (Some("CustomResourceDefinitionList"), &json!([])));
 }
 
+#[tokio::test]
+async fn who_asks_for_a_deprecated_version_is_told_so() {
+    let old = SLAS.replace("/v1/", "/v1beta1/");
+    let advice = "example.com/v1beta1 ApiSla is deprecated; use example.com/v1 ApiSla";
+    for (words, told) in [(Value::Null, advice), (json!("gone in May"), "gone in May")] {
+        let (c, mut definition) = (client().await, definition());
+        definition["spec"]["versions"][1]["deprecated"] = true.into();
+        definition["spec"]["versions"][1]["deprecationWarning"] = words;
+        serve(&c, definition).await;
+        assert_eq!(c.send("GET", &old, &[], "").await.headers["warning"], format!("299 - \"{told}\""));
+        assert!(!c.send("GET", SLAS, &[], "").await.headers.contains_key("warning"));
+    }
+    let endpoints = client().await.send("GET", "/api/v1/endpoints", &[], "").await;
+    assert!(endpoints.headers["warning"].to_str().unwrap().contains("use discovery.k8s.io/v1 EndpointSlice"));
+}
+
 fn sla(name: &str, percent: f64) -> String {
     json!({
         "apiVersion": "example.com/v1", "kind": "ApiSla", "metadata": { "name": name }, "spec": { "percent": percent },

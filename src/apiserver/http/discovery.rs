@@ -46,10 +46,7 @@ fn part(info: &KindInfo, part: Subresource) -> Part {
         Subresource::Exec => (("", "v1", "PodExecOptions"), &["create", "get"]),
         Subresource::Attach => (("", "v1", "PodAttachOptions"), &["create", "get"]),
         Subresource::PortForward => (("", "v1", "PodPortForwardOptions"), &["create", "get"]),
-        Subresource::Proxy => {
-            let options = if info.plural == "pods" { "PodProxyOptions" } else { "ServiceProxyOptions" };
-            (("", "v1", options), &["create", "delete", "get", "patch", "update"])
-        }
+        Subresource::Proxy => (("", "v1", info.proxy_options()), &["create", "delete", "get", "patch", "update"]),
         Subresource::Finalize => (own, &["update"]),
         Subresource::Token => (("authentication.k8s.io", "v1", "TokenRequest"), &["create"]),
     };

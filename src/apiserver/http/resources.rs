@@ -120,6 +120,8 @@ where
     let view = front.api.store.view();
     let kinds = front.api.kinds(&view);
     let known = kinds.all().iter().map(|kind| kind.info().plural).find(|plural| *plural == path.plural);
+    let served = kinds.by_resource(&path.group, &path.version, &path.plural);
+    let deprecation = served.and_then(|kind| kind.deprecation()).map(str::to_owned);
     // These last for as long as their clients want, and are for few.
     let streams = verb == Verb::Connect || matches!(path.part.as_str(), "log" | "proxy");
     let long = streams || verb == Verb::Watch;
@@ -150,7 +152,7 @@ where
         answer.status().as_u16(),
         (!long).then(|| begun.elapsed()),
     );
-    answer
+    answer::with_warnings(answer, Vec::from_iter(deprecation))
 }
 
 fn refused(status: Status) -> Answer {
@@ -237,7 +239,10 @@ where
                 let text = usage::figures(front, &path.name).await?;
                 Ok(answer::bytes(200, "text/plain; version=0.0.4; charset=utf-8", text))
             }
-            _ => Err(missing()),
+            _ => Err(Status {
+                message: "of a kubelet's pages, nodes have /metrics only; metrics.k8s.io says what pods use".to_owned(),
+                ..missing()
+            }),
         };
     }
     if path.part == "proxy" && path.group.is_empty() && path.version == "v1" && !path.namespace.is_empty() {
