@@ -136,6 +136,8 @@ impl HostProcess {
             }
             std::thread::sleep(Duration::from_millis(10));
         }
+        // Who has stopped a host expects its ports to be free.
+        self.runs()?;
         Ok(true)
     }
 
