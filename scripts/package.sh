@@ -39,7 +39,7 @@ done
 
 # glibc, with the two ways to look up a host's name that it has built in, and the C++ library, libelf and zlib with it.
 build() {
-  local target rocksdb
+  local target rocksdb archives
   # shellcheck source=rust.sh
   . "$here/rust.sh"
   if [ "$(id -u)" = 0 ]; then install_packages "${build_packages[@]}"; fi
@@ -49,9 +49,14 @@ build() {
   # Optimized in every profile alike, so the one of the everyday build serves.
   rocksdb=$(find "$CARGO_TARGET_DIR"/debug/build -path '*/librocksdb-sys-*/out/librocksdb.a' -printf '%T@ %h\n' 2>/dev/null | sort -n | tail -n 1 | cut -d' ' -f2-)
   [ -z "$rocksdb" ] || export ROCKSDB_LIB_DIR=$rocksdb ROCKSDB_STATIC=1
+  # RocksDB asks for the C++ library as a shared one: the linker is to find the static one first.
+  archives=$CARGO_TARGET_DIR/$target/archives
+  mkdir -p "$archives"
+  ln -sf "$(g++ -print-file-name=libstdc++.a)" "$archives/"
   # With a target of its own, build scripts and macros are not linked like that.
   (cd "$here/.." && RUSTFLAGS="-C link-arg=-fuse-ld=mold -C target-feature=+crt-static" \
-    cargo build --locked --profile dist --target "$target" --package raftsman --bin raftsman) || fail "the build failed, see above"
+    cargo rustc --locked --profile dist --target "$target" --package raftsman --bin raftsman -- -L "native=$archives") ||
+    fail "the build failed, see above"
   program=$CARGO_TARGET_DIR/$target/dist/raftsman
 }
 [ -n "$program" ] || build
