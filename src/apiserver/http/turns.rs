@@ -31,6 +31,7 @@ async fn wait_in(turns: &'static Semaphore) {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
     use futures::FutureExt as _;
     use std::sync::Arc;
