@@ -4,6 +4,7 @@
 mod admission;
 mod door;
 pub(crate) mod grpc;
+mod loan;
 mod network;
 mod receive;
 mod send;

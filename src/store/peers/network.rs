@@ -3,6 +3,7 @@
 use crate::disk::SnapshotDir;
 use crate::member::Core;
 use crate::metrics::Metrics;
+use crate::peers::loan::Loan;
 use crate::peers::unanswered::Unanswered;
 use crate::peers::{Append, AppendAnswer, BoxedStream, Door, Peer, PeerError, Transport, send};
 use crate::raft::config::Timing;
@@ -158,8 +159,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
                     Some((request?, (None, input, asked)))
                 }
             });
-            let responses = self.peer()?.append(Box::pin(requests)).await.map_err(|error| self.failed(error))?;
-            Ok(answers(responses, asked))
+            let (loan, requests) = Loan::of(Box::pin(requests));
+            let responses = self.peer()?.append(requests).await.map_err(|error| self.failed(error))?;
+            Ok(answers(responses, asked, loan))
         })
     }
 
@@ -323,12 +325,16 @@ impl Asked {
 }
 
 /// The answers of an append stream. Ends with an error when nothing moves although answers are due, and when the other ends
-/// it first: Raft then pauses before it tries again, and does not spin against a member that has stopped.
-fn answers<'s>(responses: BoxedStream<Result<AppendAnswer, PeerError>>, asked: Arc<Asked>) -> Answers<'s> {
-    Box::pin(futures::stream::unfold(Some((responses, 0u64)), move |state| {
+/// it first: Raft then pauses before it tries again, and does not spin against a member that has stopped. The requests end with them.
+fn answers<'s>(
+    responses: BoxedStream<Result<AppendAnswer, PeerError>>,
+    asked: Arc<Asked>,
+    requests: Loan<Append>,
+) -> Answers<'s> {
+    Box::pin(futures::stream::unfold(Some((responses, requests, 0u64)), move |state| {
         let asked = asked.clone();
         async move {
-            let (mut responses, mut answered) = state?;
+            let (mut responses, requests, mut answered) = state?;
             loop {
                 let before = asked.requests.load(Ordering::Relaxed);
                 let item = match rt::timeout(STALL, responses.next()).await {
@@ -344,7 +350,7 @@ fn answers<'s>(responses: BoxedStream<Result<AppendAnswer, PeerError>>, asked: A
                     answered += 1;
                     continue;
                 }
-                let next = item.is_ok().then_some((responses, answered + 1));
+                let next = item.is_ok().then_some((responses, requests, answered + 1));
                 return Some((item, next));
             }
         }
