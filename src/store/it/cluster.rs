@@ -229,7 +229,12 @@ async fn strangers_learn_nothing_and_change_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_storm_of_large_writes_is_refused_early_and_changes_no_leader() {
-    let cluster = Cluster::start(3, |config| config.max_proposal_bytes = 8 << 20).await;
+    let cluster = Cluster::start(3, |config| {
+        config.max_proposal_bytes = 8 << 20;
+        // Three members share two threads here: a busy machine would hold elections without any storm.
+        config.profile = Profile::Wan;
+    })
+    .await;
     let leader = cluster.leader().await;
     let term = cluster.store(leader).status().term;
     let text = "x".repeat(3 << 19);
