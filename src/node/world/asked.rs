@@ -22,20 +22,23 @@ impl Asked {
     /// What the network is to be told now.
     pub fn news(&mut self, world: &RwLock<World>) -> Policies {
         // What changes from here on is looked at the next time, if not now.
-        let changed = world.write().take_unsettled();
+        let mut changed = world.write().take_unsettled();
         let world = world.read();
         let mut news = Policies { all: !self.all, ..Policies::default() };
         let known = world.isolations().addresses();
-        let mut pods: BTreeSet<Name> = changed.pods;
+        let mut pods: BTreeSet<Name> = std::mem::take(&mut changed.pods);
         if news.all {
             self.pods.clear();
             news.addresses.extend(known.iter().map(|(name, part)| (name.clone(), Some(Arc::new(addresses(part))))));
             pods.extend(world.pods().map(|(name, _)| name.clone()));
         } else {
             let part = |name: &String| known.get(name).map(|part| Arc::new(addresses(part)));
-            news.addresses.extend(changed.addresses.into_iter().map(|name| (name.clone(), part(&name))));
-            if !changed.namespaces.is_empty() {
-                let affected = world.pods().filter(|((namespace, _), _)| changed.namespaces.contains(namespace));
+            news.addresses.extend(changed.addresses.iter().map(|name| (name.clone(), part(name))));
+            if !changed.policies.is_empty() {
+                let affected = world.pods().filter(|((namespace, _), pod)| {
+                    told::Isolation::of(|key| label(pod, key), &[], changed.rules(namespace))
+                        != told::Isolation::default()
+                });
                 pods.extend(affected.map(|(name, _)| name.clone()));
             }
         }
@@ -63,11 +66,13 @@ impl Asked {
     }
 }
 
+fn label<'a>(pod: &'a Pod, key: &str) -> Option<&'a str> {
+    pod.metadata.labels.as_ref()?.get(key).map(String::as_str)
+}
+
 fn isolation(world: &World, name: &Name, pod: &Pod) -> Isolation {
-    let labels = pod.metadata.labels.as_ref();
-    let label = |key: &str| labels.and_then(|labels| labels.get(key)).map(String::as_str);
     let policies = world.isolations().policies(&name.0);
-    let told::Isolation { ingress, egress } = told::Isolation::of(label, &named_ports(pod), policies);
+    let told::Isolation { ingress, egress } = told::Isolation::of(|key| label(pod, key), &named_ports(pod), policies);
     let all = |allowed: Option<Vec<told::Allow>>| allowed.map(|allowed| allowed.into_iter().map(allow).collect());
     Isolation { ingress: all(ingress), egress: all(egress) }
 }

@@ -15,22 +15,40 @@ pub struct Isolations {
 }
 
 /// What changed.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub struct Unsettled {
     /// Pods themselves.
     pub pods: BTreeSet<Name>,
-    /// Policies of all pods of these namespaces.
-    pub namespaces: BTreeSet<String>,
+    /// Policies, each with all that it has said meanwhile: pods that none of it selects are as they were.
+    pub policies: BTreeMap<Name, Vec<Rules>>,
     /// Addresses, as they were told.
     pub addresses: BTreeSet<String>,
+}
+
+impl Unsettled {
+    /// What the changed policies of a namespace say and said.
+    pub fn rules(&self, namespace: &str) -> impl Iterator<Item = &Rules> {
+        within(&self.policies, namespace).flatten()
+    }
+
+    fn touch_policy(&mut self, name: &Name, rules: &Rules) {
+        let said = self.policies.entry(name.clone()).or_default();
+        if !said.contains(rules) {
+            said.push(rules.clone());
+        }
+    }
+}
+
+fn within<'a, T>(all: &'a BTreeMap<Name, T>, namespace: &str) -> impl Iterator<Item = &'a T> {
+    let start = Bound::Included((namespace.to_owned(), String::new()));
+    let from_there = all.range::<Name, _>((start, Bound::Unbounded));
+    from_there.take_while(move |((of, _), _)| of == namespace).map(|(_, value)| value)
 }
 
 impl Isolations {
     /// The policies of a namespace.
     pub fn policies(&self, namespace: &str) -> impl Iterator<Item = &Rules> {
-        let start = Bound::Included((namespace.to_owned(), String::new()));
-        let from_there = self.policies.range::<Name, _>((start, Bound::Unbounded));
-        from_there.take_while(move |((of, _), _)| of == namespace).map(|(_, rules)| rules)
+        within(&self.policies, namespace)
     }
 
     /// Addresses, by the name that they were told under.
@@ -43,13 +61,13 @@ impl Isolations {
     }
 
     pub(super) fn put_policy(&mut self, name: &Name, rules: Rules) {
-        self.unsettled.namespaces.insert(name.0.clone());
+        self.delete_policy(name);
+        self.unsettled.touch_policy(name, &rules);
         self.policies.insert(name.clone(), rules);
     }
 
     pub(super) fn delete_policy(&mut self, name: &Name) -> bool {
-        self.unsettled.namespaces.insert(name.0.clone());
-        self.policies.remove(name).is_some()
+        self.policies.remove(name).inspect(|rules| self.unsettled.touch_policy(name, rules)).is_some()
     }
 
     pub(super) fn put_addresses(&mut self, name: &str, addresses: Addresses) {
