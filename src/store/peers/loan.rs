@@ -44,6 +44,8 @@ impl<T> Drop for Loan<T> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
     use futures::FutureExt;
     use futures::channel::mpsc::unbounded;
