@@ -25,7 +25,7 @@ pub struct Decoded {
 /// How a kind answers a delete without an explicit grace period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeletionGrace {
-    /// Gone at once (unless finalizers hold it).
+    /// Gone at once (unless finalizers hold it), whatever period the delete asks for.
     Immediate,
     /// Marked, and removed by the node agent after so many seconds (pods).
     Seconds(i64),

@@ -193,7 +193,7 @@ impl Kind for Pod {
         match object.int("spec.terminationGracePeriodSeconds").unwrap_or(30) {
             // The next pod of the same identity waits until the node has ended this one.
             0 if core::Pod::deserialize(object).is_ok_and(|pod| !fencing::has_identity(&pod)) => {
-                DeletionGrace::Immediate
+                DeletionGrace::Seconds(0)
             }
             seconds => DeletionGrace::Seconds(seconds.max(1)),
         }

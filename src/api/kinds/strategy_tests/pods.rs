@@ -356,7 +356,7 @@ fn pods_are_graceful_only_on_a_node() {
     pod["spec"]["nodeName"] = "n1".into();
     assert_eq!(strategy.deletion_grace(&pod), DeletionGrace::Seconds(30));
     for (period, grace) in
-        [(7, DeletionGrace::Seconds(7)), (0, DeletionGrace::Immediate), (-5, DeletionGrace::Seconds(1))]
+        [(7, DeletionGrace::Seconds(7)), (0, DeletionGrace::Seconds(0)), (-5, DeletionGrace::Seconds(1))]
     {
         pod["spec"]["terminationGracePeriodSeconds"] = period.into();
         assert_eq!(strategy.deletion_grace(&pod), grace);
