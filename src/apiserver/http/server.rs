@@ -13,7 +13,8 @@ use crate::fairness::{ADJUSTING, Fairness, too_many};
 use crate::stream::NodeClients;
 use crate::write::Api;
 use futures::FutureExt as _;
-use http::{Request, Response};
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -30,7 +31,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
@@ -48,6 +49,9 @@ const FIRST_REQUEST: Duration = Duration::from_secs(30);
 /// When the end is asked for, a client that has just connected gets so long for its first request: told to go before, it would
 /// meet an end of file, and could not know that nothing was done.
 const BEGINNING: Duration = Duration::from_secs(3);
+/// HTTP/1 can tell a client to go in an answer only. For so long after its last answer its next request may be on its way, and is
+/// waited for in the same manner.
+const NEXT_REQUEST: Duration = Duration::from_secs(1);
 /// Requests that one connection may have under way, whoever holds it: a client need not show a certificate for its watches to share
 /// one connection. Each costs memory until its answer was taken.
 const STREAMS: u32 = 1000;
@@ -224,6 +228,8 @@ impl Connection {
         let asked = CancellationToken::new();
         let first = asked.clone();
         let awaited = Mutex::new(Some(awaited));
+        let answered_by_http1: Arc<Mutex<Option<Instant>>> = Arc::default();
+        let answered = answered_by_http1.clone();
         let service = service_fn(move |mut request: Request<Incoming>| {
             first.cancel();
             if front.api.config().audit.is_some() {
@@ -233,11 +239,19 @@ impl Connection {
                 awaited.lock().take();
             }
             let (front, who) = (front.clone(), who.clone());
+            let answered = (request.version() < Version::HTTP_2).then(|| answered.clone());
             async move {
                 if crowded {
                     return Ok::<Response<Body>, Infallible>(answer::refusal(&too_many_connections(peer.ip())));
                 }
-                Ok(front.handle(request, who).await)
+                let mut answer = front.handle(request, who).await;
+                if let Some(answered) = answered {
+                    *answered.lock() = Some(Instant::now());
+                    if front.shutdown.is_cancelled() && answer.status() != StatusCode::SWITCHING_PROTOCOLS {
+                        answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                    }
+                }
+                Ok(answer)
             }
         });
         // Under HTTP/1 a connection may be handed on, to who does not read as it writes.
@@ -259,6 +273,10 @@ impl Connection {
         let mut ending = pin!(async {
             self.front.shutdown.cancelled().await;
             let _ = tokio::time::timeout(BEGINNING, asked.cancelled()).await;
+            let last = *answered_by_http1.lock();
+            if let Some(last) = last {
+                tokio::time::sleep_until(last + NEXT_REQUEST).await;
+            }
         });
         let mut told = false;
         // The protocols' own timers begin with the first bytes, which may never come.

@@ -69,6 +69,32 @@ async fn the_end_is_clean_while_watches_run() {
 }
 
 #[tokio::test]
+async fn a_request_that_follows_an_answer_is_answered_at_the_end_and_told_to_be_the_last() {
+    let server = running().await;
+    let stream = server.connect(server.admin(), b"http/1.1").await;
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
+    tokio::spawn(connection);
+    // While a blocking task runs, a paused clock stands still, however slow this machine is.
+    let (thaw, frozen) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || frozen.recv());
+    tokio::time::pause();
+    let mut ask = async || {
+        sender.ready().await.unwrap();
+        let request = Request::builder().uri("/version").header("host", "x");
+        let (head, body) = sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap().into_parts();
+        body.collect().await.unwrap();
+        (head.status.as_u16(), head.headers.get("connection").is_some_and(|value| value == "close"))
+    };
+    assert_eq!(ask().await, (200, false));
+    server.shutdown.cancel();
+    while TcpStream::connect(server.address).await.is_ok() {}
+    assert_eq!(ask().await, (200, true));
+    tokio::time::resume();
+    drop(thaw);
+    server.ended.await.unwrap();
+}
+
+#[tokio::test]
 async fn a_request_on_a_connection_that_had_just_begun_is_answered_at_the_end() {
     for alpn in [b"h2".as_slice(), b"http/1.1".as_slice()] {
         let server = running().await;
