@@ -32,7 +32,7 @@ pub use auth::policy::make_default_roles;
 pub use backup::BackupSource;
 pub use bootstrap::{bootstrap, first_objects};
 pub use config::ApiConfig;
-pub use http::{Operation, Operations, Server, ServerError, TlsPems, own_versions};
+pub use http::{Clients, Connected, Operation, Operations, Server, ServerError, TlsPems, own_versions};
 pub use reach::{Destination, Trust, Webhooks};
 pub use stream::{NodeClients, NodeTls};
 pub use usage::{Measured, usage_of};

@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use raftsman_api::config::{HostConfig, MasterAddress, RaftProfile, Role};
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{
-    ApiConfig, Auditor, BackupSource, NodeClients, NodeTls, Server, ServerError, TlsPems, Webhooks,
+    ApiConfig, Auditor, BackupSource, Clients, NodeClients, NodeTls, Server, ServerError, TlsPems, Webhooks,
 };
 use raftsman_controllers::{Scribe, SystemClock, panics};
 use raftsman_network::LinkAddress;
@@ -22,7 +22,7 @@ use raftsman_proto::v1::masters_server::MastersServer;
 use raftsman_proto::v1::membership_server::MembershipServer;
 use raftsman_state::Resource;
 use raftsman_state::level::LEVEL;
-use raftsman_store::border::StoreError;
+use raftsman_store::border::{Store as _, StoreError};
 use raftsman_store::{MemberAddress, PeerTls, Profile, RaftStore, Register, Sealing, StoreConfig};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -105,8 +105,15 @@ pub async fn run(
         shutdown: shutdown.child_token(),
         work: tokio::runtime::Handle::current(),
     });
+    let (vip_clients, released) = (Clients::default(), CancellationToken::new());
+    let leader = LeaderService {
+        memory: memory.clone(),
+        store: store.clone(),
+        clients: vip_clients.clone(),
+        shutdown: released.child_token(),
+    };
     let services = tonic::service::Routes::default()
-        .add_service(LeaderServer::new(LeaderService { memory: memory.clone(), store: store.clone() }))
+        .add_service(LeaderServer::new(leader))
         .add_service(MembershipServer::new(MembershipService(facts.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
     let mut peer_port = store
@@ -156,12 +163,22 @@ pub async fn run(
     for listener in std::iter::once(api_listener).chain(loopback) {
         servers.spawn(serve_api(listener, server.clone(), serving.clone()));
     }
-    let (mut carried, released) = (JoinSet::new(), CancellationToken::new());
-    if let Some((address, door)) = virtual_door {
-        let address = LinkAddress::new(address, config.address, send).await;
+    let (mut carried, mut witnessing) = (JoinSet::new(), JoinSet::new());
+    if let Some((vip, door)) = virtual_door {
+        let address = LinkAddress::new(vip, config.address, send).await;
         let address = Arc::new(address.map_err(|e| MasterError::Config(e.to_string()))?);
+        // Channels of its own: a stream that breaks is not to take members' requests with it.
+        let peers = Peers::new(&pems, store.members());
+        let witness = vip::witness::Witness {
+            me: me.id,
+            server: SocketAddr::new(vip, config.ports.api),
+            address: address.clone(),
+            ask: Arc::new(move |member| vip::witness::ask(&peers, member)),
+            leadership: store.leadership(),
+        };
+        witnessing.spawn(async move { panics::keep("virtual-address-witness", || witness.clone().run()).await });
         let serve: vip::Serve = Arc::new(move |listener, closing| {
-            let server = server().map_err(std::io::Error::other)?;
+            let server = server().map_err(std::io::Error::other)?.listing_in(vip_clients.clone());
             Ok(vip::Server { awaited: server.awaited(), running: server.run(listener, closing).map(drop).boxed() })
         });
         let carry = {

@@ -12,6 +12,7 @@ use crate::statics::Sources;
 use crate::stream::{Cache, Client, Desired, Identity, Outbox, Told};
 use crate::tokens::TokenClient;
 use crate::volumes::KubeletDir;
+use crate::witness::{Teller, WitnessService};
 use crate::world::{Change, World};
 use jiff::Timestamp;
 use parking_lot::RwLock;
@@ -163,6 +164,15 @@ impl Agent {
             carriers: desired.carriers(),
             heard: heard.subscribe(),
         };
+        let witness = WitnessService { addresses: Arc::clone(&doors.addresses), silent: desired.silent() };
+        let witnessed = Teller {
+            node: config.name.clone(),
+            identity: identity.clone(),
+            world: Arc::clone(&world),
+            addresses: Arc::clone(&doors.addresses),
+            carriers: desired.carriers(),
+            silent: desired.silent(),
+        };
         let client = Client {
             identity: identity.clone(),
             cluster_id: config.cluster_id.clone(),
@@ -207,6 +217,7 @@ impl Agent {
         doors.images.ask_first(Arc::new(peers));
         let (past, pods) = (Arc::<Past>::default(), Arc::clone(&doors.pods));
         let services = Services {
+            witness,
             layers: LayersService { images: Arc::clone(&doors.images), meeting },
             store: StoreService { images: Arc::clone(&doors.images) },
             agent: AgentService {
@@ -230,6 +241,7 @@ impl Agent {
                 again.pause().await;
             }
         });
+        tasks.spawn(keep(String::new(), "telling a witness of connections", move || witnessed.clone().run()));
         tasks.spawn(statics);
         let (drivers, tell) = (Arc::clone(&shared.volumes.drivers), teller.clone());
         tasks.spawn(async move {

@@ -24,6 +24,7 @@ mod stream;
 mod time;
 mod tokens;
 pub mod volumes;
+mod witness;
 pub mod world;
 
 pub use agent::{Agent, Doors};

@@ -3,6 +3,7 @@
 use crate::cluster::Cluster;
 use crate::figures::Figures;
 use crate::steps::BUSYBOX;
+use crate::steps::waiting::Waiting;
 use anyhow::{Context, Result, ensure};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -50,7 +51,8 @@ fn answers(url: &str) -> bool {
     output.is_ok_and(|output| output.status.success())
 }
 
-/// A Service has an address that answers; its node is killed, and it answers again from another one.
+/// A Service has an address that answers; its node is killed, its clients are told so, and it answers again from
+/// another one.
 pub fn moves(c: &Cluster, figures: &mut Figures) -> Result<()> {
     c.apply(&manifest())?;
     c.k("rollout status daemonset/balanced --timeout=60s")?;
@@ -62,6 +64,7 @@ pub fn moves(c: &Cluster, figures: &mut Figures) -> Result<()> {
     let before = carriers(c, &address)?;
     ensure!(before.len() == 1, "{address} is carried by {before:?}");
     let victim = before.first().copied().context("nobody carries it")?;
+    let waiting = Waiting::at(&format!("{address}:80"), 6)?;
     // What listens on the host is not to be found at the address.
     let elsewhere =
         Command::new("curl").args(["-sS", "--max-time", "2", "-k", &format!("https://{address}:6445/")]).output()?;
@@ -87,7 +90,9 @@ pub fn moves(c: &Cluster, figures: &mut Figures) -> Result<()> {
     kill.join().map_err(|_| anyhow::anyhow!("the killing ended early"))??;
     let after = carriers(c, &address)?;
     ensure!(after.len() == 1 && after != before, "{address} was carried by {before:?}, and is by {after:?}");
+    let told = waiting.are_told();
     c.host("start", victim)?;
+    told?;
     c.k(&format!("wait --for=condition=Ready node/{victim} --timeout=60s"))?;
     c.wait("it answers when the node is back", PATIENCE, || Ok(answers(&url)))?;
     c.k("delete service/balanced daemonset/balanced --timeout=60s")?;

@@ -56,6 +56,7 @@ mod storage;
 mod trial;
 mod upgrade;
 mod vip;
+mod waiting;
 mod watching;
 
 use crate::cluster::Cluster;

@@ -3,6 +3,7 @@
 use crate::cluster::{Cluster, Said};
 use crate::figures::Figures;
 use crate::steps::scheduled;
+use crate::steps::waiting::Waiting;
 use anyhow::{Context, Result, bail, ensure};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -143,7 +144,8 @@ fn signal(c: &Cluster, host: &str, signal: &str) -> Result<()> {
     Ok(())
 }
 
-/// The leader is killed, stopped and cut off: the address answers again, from the next leader, and nothing is lost.
+/// The leader is killed, stopped and cut off: the address answers again, from the next leader, who waited is told so, and
+/// nothing is lost.
 pub fn moves(c: &Cluster, figures: &mut Figures) -> Result<()> {
     c.k(&format!("create namespace {NAMESPACE}"))?;
     for round in 0..ROUNDS {
@@ -178,6 +180,7 @@ fn one(
         (_, 0) => "cut-a",
         _ => "cut-b",
     };
+    let waiting = Waiting::at(&format!("{address}:6443"), 1)?;
     let client = Creator::kubectl(c, prefix, "3s");
     let before = Instant::now();
     let ready = c.wait("the first request", PATIENCE, || Ok(client.answered(before).is_some()));
@@ -193,11 +196,13 @@ fn one(
         c.wait("a request after the address has moved", PATIENCE, || Ok(client.answered(moved_at).is_some()));
     let first = client.answered(begun);
     let asked = client.end();
+    let told = waiting.are_told();
     let healed = heal(&leader);
     ready?;
     done.and(healed).with_context(|| format!("{leader} {what}"))?;
     moved?;
     answered?;
+    told.with_context(|| format!("{leader} {what}"))?;
     let lost = lost?;
     let first = first.context("no request was answered after the fault")?;
     figures.add(&format!("leader {what} to the next write by the virtual address"), first - begun);

@@ -5,6 +5,7 @@ mod backup;
 mod body;
 mod browser;
 mod components;
+mod connected;
 mod dashboard;
 mod discovery;
 mod drain;
@@ -36,6 +37,7 @@ mod writes;
 
 pub(crate) use answer::Answer;
 pub(crate) use body::{Body, pieces, whole};
+pub use connected::{Clients, Connected};
 pub use discovery::own_versions;
 pub(crate) use front::{Asked, Front};
 pub use operations::{Operation, Operations};

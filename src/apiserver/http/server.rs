@@ -2,6 +2,7 @@
 
 use super::answer;
 use super::body::Body;
+use super::connected::{Clients, Connected};
 use super::front::{Front, Who, itself};
 use super::guests::Guests;
 use super::metrics::Metrics;
@@ -84,6 +85,7 @@ pub struct Server {
     places: Arc<Semaphore>,
     guests: Arc<Guests>,
     awaited: TaskTracker,
+    connected: Clients,
 }
 
 impl Server {
@@ -126,7 +128,14 @@ impl Server {
             places,
             guests,
             awaited: TaskTracker::new(),
+            connected: Clients::default(),
         })
+    }
+
+    /// Its clients are among these while they are connected.
+    #[must_use]
+    pub fn listing_in(self, connected: Clients) -> Self {
+        Self { connected, ..self }
     }
 
     /// After `shutdown`, empty once the service can move to another master and nobody's answer is lost: whoever asked for the
@@ -185,6 +194,7 @@ impl Server {
             clients: self.clients.clone(),
             guests: self.guests.clone(),
             _place: place,
+            _connected: self.connected.connected(peer),
         };
         connections.spawn(connection.serve(stream, peer, self.awaited.token()));
     }
@@ -203,6 +213,7 @@ struct Connection {
     clients: Arc<ClientCertificates>,
     guests: Arc<Guests>,
     _place: OwnedSemaphorePermit,
+    _connected: Connected,
 }
 
 impl Connection {

@@ -81,7 +81,8 @@ async fn a_request_that_follows_an_answer_is_answered_at_the_end_and_told_to_be_
     let mut ask = async || {
         sender.ready().await.unwrap();
         let request = Request::builder().uri("/version").header("host", "x");
-        let (head, body) = sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap().into_parts();
+        let (head, body) =
+            sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap().into_parts();
         body.collect().await.unwrap();
         (head.status.as_u16(), head.headers.get("connection").is_some_and(|value| value == "close"))
     };

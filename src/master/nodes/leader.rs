@@ -2,11 +2,16 @@
 
 use crate::nodes::{Ack, LeaderMemory};
 use crate::pki::{Identity, MASTERS};
+use crate::vip::witness::lists;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use raftsman_apiserver::Clients;
 use raftsman_proto::v1::leader_server::Leader;
-use raftsman_proto::v1::{HeartbeatsRequest, HeartbeatsResponse};
+use raftsman_proto::v1::{ClientList, ClientsRequest, HeartbeatsRequest, HeartbeatsResponse};
 use raftsman_store::border::Store;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 /// The gRPC service `Leader`.
@@ -15,10 +20,16 @@ pub struct LeaderService {
     pub memory: Arc<LeaderMemory>,
     /// Has the leadership confirmed.
     pub store: Arc<dyn Store>,
+    /// Who is connected by the virtual address.
+    pub clients: Clients,
+    /// Ends the streams.
+    pub shutdown: CancellationToken,
 }
 
 #[tonic::async_trait]
 impl Leader for LeaderService {
+    type ClientsStream = BoxStream<'static, Result<ClientList, Status>>;
+
     async fn heartbeats(&self, request: Request<HeartbeatsRequest>) -> Result<Response<HeartbeatsResponse>, Status> {
         Identity::of(&request)?.require(MASTERS)?;
         let ack = self.memory.take(&request.into_inner().nodes, self.store.as_ref()).await;
@@ -26,6 +37,11 @@ impl Leader for LeaderService {
             Some(Ack { term, valid }) => HeartbeatsResponse { accepted: true, term, valid_ms: millis(valid) },
             None => HeartbeatsResponse::default(),
         }))
+    }
+
+    async fn clients(&self, request: Request<ClientsRequest>) -> Result<Response<Self::ClientsStream>, Status> {
+        Identity::of(&request)?.require(MASTERS)?;
+        Ok(Response::new(lists(&self.clients).take_until(self.shutdown.clone().cancelled_owned()).map(Ok).boxed()))
     }
 }
 

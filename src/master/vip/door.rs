@@ -19,7 +19,7 @@ const HANDSHAKES: Duration = Duration::from_millis(5);
 /// Answers under way get so long before the leadership is given away.
 const BEFORE: Duration = Duration::from_secs(3);
 /// And so long once it is lost: the next leader has the address already, and this kernel is about to drop it.
-const AFTER: Duration = Duration::from_secs(1);
+pub(super) const AFTER: Duration = Duration::from_secs(1);
 
 /// Serves a listener until the token is cancelled, and then to the end of what is under way.
 pub type Serve = Arc<dyn Fn(TcpListener, CancellationToken) -> io::Result<Server> + Send + Sync>;

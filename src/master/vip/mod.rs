@@ -6,6 +6,7 @@
 
 mod door;
 mod gate;
+pub mod witness;
 
 pub use door::{Door, Serve, Server};
 use futures::FutureExt as _;
@@ -119,7 +120,8 @@ async fn succeeded(store: &dyn Store) {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use raftsman_network::border::NetworkError;
+    use raftsman_apiserver::Clients;
+    use raftsman_network::border::{NetworkError, TcpConnection};
     use raftsman_store::border::Leadership;
     use raftsman_store::memory::MemoryStore;
     use std::sync::Mutex;
@@ -130,6 +132,7 @@ mod tests {
         until: Mutex<Option<Instant>>,
         announced: Mutex<u32>,
         broken: Mutex<bool>,
+        tickled: Mutex<Vec<u16>>,
     }
 
     impl Kernel {
@@ -155,6 +158,11 @@ mod tests {
 
         async fn release(&self) -> Result<(), NetworkError> {
             *self.until.lock().unwrap() = None;
+            Ok(())
+        }
+
+        async fn tickle(&self, connections: Vec<TcpConnection>) -> Result<(), NetworkError> {
+            self.tickled.lock().unwrap().extend(connections.iter().map(|one| one.client.port()));
             Ok(())
         }
     }
@@ -217,6 +225,33 @@ mod tests {
         store.hold_reads(false);
         task.await.unwrap();
         assert!(!kernel.has_it());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_that_a_former_leader_has_not_seen_off_are_tickled() {
+        let (kernel, clients) = (Arc::new(Kernel::default()), Clients::default());
+        let led_by = |leader| Leadership { term: 3, leader, leading: None };
+        let (leadership, of_2) = (tokio::sync::watch::Sender::new(led_by(Some(2))), clients.clone());
+        let witness = witness::Witness {
+            me: 1,
+            server: "192.0.2.10:6443".parse().unwrap(),
+            address: kernel.clone(),
+            ask: Arc::new(move |member| witness::lists(&if member == 2 { of_2.clone() } else { Clients::default() })),
+            leadership: leadership.subscribe(),
+        };
+        tokio::spawn(witness.run());
+        let [gone, answered, _left] = [1, 2, 3].map(|port| clients.connected(([198, 51, 100, 7], port).into()));
+        let a_while = || sleep(Duration::from_secs(10));
+        a_while().await;
+        drop(gone);
+        leadership.send_replace(led_by(None));
+        a_while().await;
+        assert_eq!(*kernel.tickled.lock().unwrap(), [0; 0], "nobody has the address who could reset them");
+        leadership.send_replace(led_by(Some(3)));
+        sleep(door::AFTER).await;
+        drop(answered);
+        a_while().await;
+        assert_eq!(*kernel.tickled.lock().unwrap(), [3]);
     }
 
     #[tokio::test(start_paused = true)]

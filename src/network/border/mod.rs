@@ -17,4 +17,4 @@ pub use family::{IpFamily, octets};
 pub use network::Network;
 pub use outside::{CacheBounds, OutsideNames};
 pub use policy::Policies;
-pub use vip::{AskLink, SendFrame, SharedAddresses, VirtualAddress};
+pub use vip::{AskLink, SendFrame, SharedAddresses, TcpConnection, Tracked, VirtualAddress};

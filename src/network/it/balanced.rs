@@ -1,11 +1,13 @@
 //! Addresses of load balancers: carried by one host, then by another, and for nothing but their Service.
 
 use crate::lab::{Host, Lab, Pod, endpoint, service};
-use crate::traffic::{ask, tcp_server, try_ask};
+use crate::traffic::{ask, connect, greeting, tcp_server, try_ask};
+use futures::StreamExt as _;
 use raftsman_network::LinkAddresses;
-use raftsman_network::border::{Network, ServiceEntry, SharedAddresses};
+use raftsman_network::border::{Network, ServiceEntry, SharedAddresses, TcpConnection, Tracked};
 use raftsman_runtime::{ask_link, send_frame};
-use std::net::IpAddr;
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// Longer than any of these tests.
@@ -68,6 +70,88 @@ async fn an_address_is_where_it_was_announced_last() {
         }
     });
     assert_eq!(elsewhere(&lab.hosts[0]), [] as [IpAddr; 0]);
+}
+
+/// A client of each family that was greeted, and has nothing to send.
+fn waiting() -> [TcpStream; 2] {
+    ips().map(|ip| {
+        let mut stream = connect(SocketAddr::new(ip, 80)).unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        greeting(&mut stream).unwrap();
+        stream
+    })
+}
+
+fn ends(streams: &[TcpStream; 2]) -> Vec<TcpConnection> {
+    let ends = |one: &TcpStream| TcpConnection { client: one.local_addr().unwrap(), server: one.peer_addr().unwrap() };
+    streams.iter().map(ends).collect()
+}
+
+fn assert_reset(streams: [TcpStream; 2]) {
+    for mut stream in streams {
+        assert_eq!(stream.read(&mut [0]).map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset), "{stream:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_of_a_former_carrier_are_reset_by_whoever_tickles_them_and_no_others() {
+    let lab = Lab::dual(3).await;
+    let pod = lab.pod(0, "a").await;
+    tcp_server(&pod.netns, "a", 8080);
+    lab.serve(&[balanced(&pod)]).await;
+    take(&lab.hosts[0]);
+    let [by_successor, by_third] = [(); 2].map(|()| lab.outside.run(waiting));
+    take(&lab.hosts[1]);
+    let living = lab.outside.run(waiting);
+    for (host, lost) in [(1, by_successor), (2, by_third)] {
+        let all = [ends(&lost), ends(&living)].concat();
+        on(&lab.hosts[host], async |addresses: LinkAddresses| addresses.tickle(all).await.unwrap());
+        assert_reset(lost);
+    }
+    for mut stream in living {
+        stream.write_all(b"still there\n").unwrap();
+        assert_eq!(greeting(&mut stream).unwrap().server, "still");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_carrier_knows_its_clients_and_forgets_those_of_pods_that_are_lost() {
+    let lab = Lab::dual(2).await;
+    let pod = lab.pod(1, "a").await;
+    tcp_server(&pod.netns, "a", 8080);
+    lab.serve(&[balanced(&pod)]).await;
+    take(&lab.hosts[0]);
+    let early = lab.outside.run(waiting);
+    let mut known = ends(&early);
+    let outside = std::fs::File::open(lab.outside.path()).unwrap();
+    on(&lab.hosts[0], async move |addresses: LinkAddresses| {
+        let mut changes = addresses.connections(&ips()).await.unwrap().flat_map(futures::stream::iter);
+        let mut expect = async |wanted: &[TcpConnection], what: fn(TcpConnection) -> Tracked| {
+            let told = changes.by_ref().take(wanted.len()).collect::<Vec<_>>();
+            let told = tokio::time::timeout(Duration::from_secs(30), told).await.unwrap();
+            assert!(wanted.iter().all(|one| told.contains(&what(*one))), "{told:?}, not {wanted:?}");
+        };
+        expect(&known, Tracked::Established).await;
+        let from_outside = move || {
+            nix::sched::setns(outside, nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
+            waiting()
+        };
+        let later = std::thread::spawn(from_outside).join().unwrap();
+        let closed = ends(&later);
+        expect(&closed, Tracked::Established).await;
+        drop(later);
+        expect(&closed, Tracked::Ended).await;
+
+        let others = ["10.244.9.0/24", "fd00:244:9::/64"].map(|range| range.parse().unwrap());
+        assert_eq!(addresses.forget(&ips(), &others).await.unwrap(), []);
+        let pods = ["10.244.2.0/24", "fd00:244:2::/64"].map(|range| range.parse().unwrap());
+        let mut lost = addresses.forget(&ips(), &pods).await.unwrap();
+        lost.sort_unstable();
+        known.sort_unstable();
+        assert_eq!(lost, known);
+        addresses.tickle(lost).await.unwrap();
+    });
+    assert_reset(early);
 }
 
 #[tokio::test(flavor = "multi_thread")]

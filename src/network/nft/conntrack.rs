@@ -7,8 +7,8 @@ use crate::nft::socket::{Family, NftSocket};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// `NFNL_SUBSYS_CTNETLINK` and its messages.
-const GET: u16 = (1 << 8) | 1;
-const DELETE: u16 = (1 << 8) | 2;
+pub(super) const GET: u16 = (1 << 8) | 1;
+pub(super) const DELETE: u16 = (1 << 8) | 2;
 const TUPLE_ORIG: u16 = 1;
 const TUPLE_REPLY: u16 = 2;
 const STATUS: u16 = 3;
@@ -20,6 +20,7 @@ const STATUS_MASK: u16 = 26;
 const IP: u16 = 1;
 const PROTO: u16 = 2;
 const PROTO_NUM: u16 = 1;
+const SOURCE_PORT: u16 = 2;
 const DESTINATION_PORT: u16 = 3;
 const NESTED: u16 = 0x8000;
 /// `CTA_FILTER_F_CTA_IP_DST`, `CTA_FILTER_F_CTA_PROTO_NUM` and `CTA_FILTER_F_CTA_PROTO_DST_PORT`.
@@ -35,7 +36,9 @@ const ONE_BY_ONE: usize = 32;
 pub struct Flow {
     /// The transport protocol's number.
     pub protocol: u8,
-    /// Where the first packet was sent.
+    /// Who sent the first packet.
+    pub source: SocketAddr,
+    /// Where it was sent.
     pub destination: SocketAddr,
     /// Who answers: equal to `destination` if it was not translated.
     pub replier: SocketAddr,
@@ -126,13 +129,14 @@ fn filter(to: Option<&Destination>, which: Flows) -> Attrs {
     filter
 }
 
-fn flow(body: &[u8]) -> Option<Flow> {
+pub(super) fn flow(body: &[u8]) -> Option<Flow> {
     let original = attribute(body, TUPLE_ORIG)?;
     let reply = attribute(body, TUPLE_REPLY)?;
     Some(Flow {
         protocol: *attribute(attribute(original, PROTO)?, PROTO_NUM)?.first()?,
+        source: SocketAddr::new(address(original, 1, 3)?, port(original, SOURCE_PORT)?),
         destination: SocketAddr::new(address(original, 2, 4)?, port(original, DESTINATION_PORT)?),
-        replier: SocketAddr::new(address(reply, 1, 3)?, port(reply, 2)?),
+        replier: SocketAddr::new(address(reply, 1, 3)?, port(reply, SOURCE_PORT)?),
         answered: u32::from_be_bytes(attribute(body, STATUS)?.try_into().ok()?) & SEEN_REPLY != 0,
     })
 }

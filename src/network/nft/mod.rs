@@ -3,6 +3,7 @@
 mod attr;
 mod conntrack;
 mod error;
+mod events;
 mod expr;
 #[cfg(any(test, feature = "testing"))]
 pub mod machine;
@@ -13,6 +14,7 @@ mod table;
 pub use attr::{Attrs, attribute, attributes};
 pub use conntrack::{Destination, Flow, Flows, delete_flows};
 pub use error::NftError;
+pub use events::{TcpEvent, TcpEvents, established};
 pub use expr::{Expr, Header, MetaKey, Verdict, reg};
 pub use op::{Base, Data, DataType, Element, Hook, Op, Set, SetKind, TABLE_COMMENT, comment};
 pub use socket::{Family, NftSocket};

@@ -19,7 +19,7 @@ const BATCH_END: u16 = 0x11;
 /// `NFNL_SUBSYS_NFTABLES`.
 const NFTABLES: u16 = 10;
 const HEADER: usize = 16;
-const GENMSG: usize = 4;
+pub(super) const GENMSG: usize = 4;
 
 /// Whose tables or flows a message is about: `NFPROTO_*`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,10 +49,10 @@ pub struct NftSocket {
 }
 
 /// One received message.
-struct Received<'a> {
-    kind: u16,
+pub(super) struct Received<'a> {
+    pub kind: u16,
     sequence: u32,
-    body: &'a [u8],
+    pub body: &'a [u8],
 }
 
 impl NftSocket {
@@ -187,7 +187,7 @@ impl NftSocket {
     }
 }
 
-fn received(mut rest: &[u8]) -> impl Iterator<Item = Received<'_>> {
+pub(super) fn received(mut rest: &[u8]) -> impl Iterator<Item = Received<'_>> {
     std::iter::from_fn(move || {
         let header: &[u8; HEADER] = rest.get(..HEADER)?.try_into().ok()?;
         let length = u32::from_ne_bytes([header[0], header[1], header[2], header[3]]) as usize;

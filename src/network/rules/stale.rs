@@ -111,7 +111,7 @@ mod tests {
 
     fn flow(protocol: u8, destination: &str, replier: &str) -> Flow {
         let (destination, replier) = (destination.parse().unwrap(), replier.parse().unwrap());
-        Flow { protocol, destination, replier, answered: false }
+        Flow { protocol, source: "10.244.0.9:40000".parse().unwrap(), destination, replier, answered: false }
     }
 
     #[test]

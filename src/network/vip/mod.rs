@@ -2,11 +2,19 @@
 //! of load balancers.
 
 mod arp;
+mod checksum;
+mod connections;
 mod ndp;
 mod plan;
+mod tickle;
 mod uplinks;
 
-use crate::border::{AskLink, IpFamily, NetworkError, SendFrame, SharedAddresses, VirtualAddress};
+use crate::border::{
+    AskLink, IpFamily, NetworkError, SendFrame, SharedAddresses, TcpConnection, Tracked, VirtualAddress,
+};
+use futures::stream::BoxStream;
+use ipnet::IpNet;
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
 use uplinks::Uplinks;
@@ -18,6 +26,23 @@ pub mod carry {
 
 /// Whoever has an address answers within this on a link.
 const ANSWER: Duration = Duration::from_millis(150);
+
+fn failed(what: &str, reason: &impl Display) -> NetworkError {
+    NetworkError::Kernel { what: what.to_owned(), reason: reason.to_string() }
+}
+
+/// Asks the kernel on a thread that may wait.
+async fn blocking<T: Send + 'static, E: Display + Send + 'static>(
+    what: &str,
+    work: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, NetworkError> {
+    let done = tokio::task::spawn_blocking(work).await.map_err(|error| failed(what, &error))?;
+    done.map_err(|error| failed(what, &error))
+}
+
+async fn tickle(connections: Vec<TcpConnection>) -> Result<(), NetworkError> {
+    tickle::tickle(connections).await.map_err(|error| failed("tell clients that their connections are gone", &error))
+}
 
 /// The control plane's virtual address on a link of this process's network namespace.
 pub struct LinkAddress {
@@ -55,6 +80,10 @@ impl VirtualAddress for LinkAddress {
 
     async fn release(&self) -> Result<(), NetworkError> {
         self.uplinks.release(self.address).await
+    }
+
+    async fn tickle(&self, connections: Vec<TcpConnection>) -> Result<(), NetworkError> {
+        tickle(connections).await
     }
 }
 
@@ -111,13 +140,24 @@ impl SharedAddresses for LinkAddresses {
                 };
                 ask(link.index, &frames, ANSWER, &mut hear).map(|()| heard)
             };
-            let heard = tokio::task::spawn_blocking(listen).await.map_err(|error| error.to_string());
-            let failed =
-                |reason: String| NetworkError::Kernel { what: "ask the link for addresses".to_owned(), reason };
-            found.extend(heard.map_err(failed)?.map_err(|error| failed(error.to_string()))?);
+            found.extend(blocking("ask the link for addresses", listen).await?);
         }
         found.sort_unstable();
         found.dedup();
         Ok(found)
+    }
+
+    async fn connections(&self, addresses: &[IpAddr]) -> Result<BoxStream<'static, Vec<Tracked>>, NetworkError> {
+        let addresses = addresses.to_vec();
+        blocking("follow the connections to load balancers", || connections::follow(addresses)).await
+    }
+
+    async fn forget(&self, addresses: &[IpAddr], led_to: &[IpNet]) -> Result<Vec<TcpConnection>, NetworkError> {
+        let (addresses, led_to) = (addresses.to_vec(), led_to.to_vec());
+        blocking("forget connections to load balancers", move || connections::forget(&addresses, &led_to)).await
+    }
+
+    async fn tickle(&self, connections: Vec<TcpConnection>) -> Result<(), NetworkError> {
+        tickle(connections).await
     }
 }

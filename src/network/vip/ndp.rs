@@ -1,5 +1,6 @@
 //! Neighbour advertisements that nobody asked for, and questions for an address (RFC 4861, section 7.2.6; RFC 4862, section 5.4).
 
+use super::checksum::checksum;
 use std::net::Ipv6Addr;
 
 const ETHERTYPE: [u8; 2] = [0x86, 0xdd];
@@ -17,7 +18,7 @@ const HEADERS: usize = 14 + 40;
 /// The whole frame around an ICMPv6 message without its checksum, to a multicast address.
 fn frame(mac: [u8; 6], from: Ipv6Addr, to: Ipv6Addr, mut message: Vec<u8>) -> Vec<u8> {
     let length = message.len() as u16;
-    let sum = checksum(from, to, &message).to_be_bytes();
+    let sum = checksum(from.into(), to.into(), ICMP, &message).to_be_bytes();
     if let Some(place) = message.get_mut(2..4) {
         place.copy_from_slice(&sum);
     }
@@ -33,15 +34,6 @@ fn frame(mac: [u8; 6], from: Ipv6Addr, to: Ipv6Addr, mut message: Vec<u8>) -> Ve
     frame.extend(to.octets());
     frame.extend(message);
     frame
-}
-
-/// RFC 4443, section 2.3.
-fn checksum(from: Ipv6Addr, to: Ipv6Addr, message: &[u8]) -> u16 {
-    let length = (message.len() as u32).to_be_bytes();
-    let all: Vec<u8> = [&from.octets()[..], &to.octets(), &length, &[0, 0, 0, ICMP], message].concat();
-    let sum: u32 = all.chunks(2).map(|pair| (u32::from(pair[0]) << 8) | u32::from(*pair.get(1).unwrap_or(&0))).sum();
-    let folded = (sum & 0xffff) + (sum >> 16);
-    !(((folded & 0xffff) + (folded >> 16)) as u16)
 }
 
 /// An announcement to all.
@@ -92,7 +84,7 @@ mod tests {
         assert_eq!(hex(&question[..6]), "3333ff000200");
         assert_eq!(hex(&question[22..HEADERS]), "00000000000000000000000000000000ff0200000000000000000001ff000200");
         // With the checksum in its place the sum is all ones.
-        assert_eq!(checksum(IP, ALL_NODES, message), 0);
+        assert_eq!(checksum(IP.into(), ALL_NODES.into(), ICMP, message), 0);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::meeting::{Meeting, places};
 use crate::stream::{Identity, reach};
-use crate::world::World;
+use crate::world::{World, ready_agent};
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::{Mutex, RwLock};
@@ -11,7 +11,7 @@ use raftsman_proto::v1::{ContentRequest, MeetRequest};
 use raftsman_runtime::border::{Content, Peers, RuntimeError};
 use rand::seq::SliceRandom as _;
 use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
@@ -52,17 +52,10 @@ struct Other {
 /// Nodes that are ready, and whether they have the image.
 fn others<'a>(nodes: impl Iterator<Item = (&'a String, &'a Arc<Node>)>, own: &str, image: &str) -> Vec<Other> {
     let other = |(name, node): (&String, &Arc<Node>)| {
-        let status = node.status.as_ref()?;
-        let ready = |one: &k8s_openapi::api::core::v1::NodeCondition| one.type_ == "Ready" && one.status == "True";
-        if name == own || !status.conditions.iter().flatten().any(ready) {
-            return None;
-        }
-        let mut addresses = status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
-        let ip: IpAddr = addresses.next()?.address.parse().ok()?;
-        let port = status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port;
-        let mut names = status.images.iter().flatten().flat_map(|image| image.names.iter().flatten());
-        let has = names.any(|name| name == image);
-        Some(Other { name: name.clone(), address: SocketAddr::new(ip, u16::try_from(port).ok()?), has })
+        let address = ready_agent(node).filter(|_| name != own)?;
+        let images = node.status.iter().flat_map(|status| status.images.iter().flatten());
+        let has = images.flat_map(|image| image.names.iter().flatten()).any(|name| name == image);
+        Some(Other { name: name.clone(), address, has })
     };
     nodes.filter_map(other).collect()
 }

@@ -31,7 +31,7 @@ pub use host_ports::host_ports;
 pub use host_ports::kept as kept_host_ports;
 pub use isolation::Handed;
 pub use main_loop::MainLoop;
-pub use network::pod_cidr;
+pub use network::{pod_cidr, pod_cidrs};
 pub use shared::Shared;
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ fn addresses(node: &Node) -> Vec<IpAddr> {
 }
 
 /// The node's ranges for pods.
-fn pod_cidrs(node: &Node) -> Vec<IpNet> {
+pub fn pod_cidrs(node: &Node) -> Vec<IpNet> {
     let Some(spec) = &node.spec else { return Vec::new() };
     let mut texts: Vec<&String> = spec.pod_cidrs.iter().flatten().collect();
     if texts.is_empty() {

@@ -3,9 +3,11 @@
 use super::{AgentService, LayersService, StoreService};
 use crate::error::AgentError;
 use crate::stream::Identity;
+use crate::witness::WitnessService;
 use raftsman_proto::v1::agent_server::AgentServer;
 use raftsman_proto::v1::image_store_server::ImageStoreServer;
 use raftsman_proto::v1::layers_server::LayersServer;
+use raftsman_proto::v1::witness_server::WitnessServer;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::time::Duration;
@@ -32,6 +34,8 @@ pub struct Services {
     pub store: StoreService,
     /// For masters and nodes.
     pub layers: LayersService,
+    /// For masters and nodes.
+    pub witness: WitnessService,
 }
 
 /// Who connects and does not finish the handshake is let go after this.
@@ -82,7 +86,8 @@ pub async fn serve(
     let router = server
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
         .add_service(AgentServer::with_interceptor(services.agent, only(None, "masters")))
-        .add_service(LayersServer::with_interceptor(services.layers, only(Some(NODES), "masters and nodes")));
+        .add_service(LayersServer::with_interceptor(services.layers, only(Some(NODES), "masters and nodes")))
+        .add_service(WitnessServer::with_interceptor(services.witness, only(Some(NODES), "masters and nodes")));
     Ok(async move {
         let served =
             router.serve_with_incoming_shutdown(TcpListenerStream::new(listener), shutdown.cancelled_owned()).await;
@@ -118,6 +123,10 @@ mod tests {
             },
             store: StoreService { images: Arc::clone(&images) },
             layers: LayersService { images, meeting: Arc::default() },
+            witness: WitnessService {
+                addresses: Arc::new(FakeNetwork::default()),
+                silent: tokio::sync::watch::Sender::default().subscribe(),
+            },
         };
         let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         tokio::spawn(serve(services, &identity(pki, NODES), address, CancellationToken::new()).await.unwrap());

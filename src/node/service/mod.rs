@@ -1,5 +1,5 @@
 //! The node's own gRPC services: logs, exec, attach, port-forward and usage, for masters only; images, also for
-//! administrators; and layers for other nodes.
+//! administrators; and layers and a witness for other nodes.
 
 mod agent;
 mod forward;

@@ -3,7 +3,7 @@
 use super::cache::{Cache, Position};
 use crate::contain::caught_now;
 use crate::plan::Ending;
-use crate::world::{Carriers, Change, Name, World};
+use crate::world::{Carriers, Change, Name, Silent, World};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
@@ -52,6 +52,7 @@ pub struct Desired {
     voters: watch::Sender<usize>,
     /// Who carries the addresses of load balancers.
     carriers: watch::Sender<Carriers>,
+    silent: watch::Sender<Silent>,
 }
 
 impl Desired {
@@ -71,6 +72,7 @@ impl Desired {
         }
         let (kept_at, voters) = (position.revision, watch::Sender::new(position.voters));
         let (pending, carriers) = (Vec::new(), watch::Sender::new(world.read().carriers().clone()));
+        let silent = watch::Sender::new(world.read().silent().clone());
         Self {
             world,
             cache,
@@ -85,6 +87,7 @@ impl Desired {
             told,
             voters,
             carriers,
+            silent,
         }
     }
 
@@ -96,6 +99,11 @@ impl Desired {
     /// Who carries the addresses of load balancers.
     pub fn carriers(&self) -> watch::Receiver<Carriers> {
         self.carriers.subscribe()
+    }
+
+    /// Nodes whose machines do not answer.
+    pub fn silent(&self) -> watch::Receiver<Silent> {
+        self.silent.subscribe()
     }
 
     /// The masters have told everything on this stream.
@@ -162,6 +170,9 @@ impl Desired {
     fn tell(&mut self) {
         if self.pending.iter().any(|change| matches!(change, Change::Address(_))) {
             self.carriers.send_replace(self.world.read().carriers().clone());
+        }
+        if self.pending.contains(&Change::Silence) {
+            self.silent.send_replace(self.world.read().silent().clone());
         }
         if !self.pending.is_empty() {
             // The loop ends before the stream only when the agent does.

@@ -1,9 +1,12 @@
 use async_trait::async_trait;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use ipnet::IpNet;
 use parking_lot::Mutex;
 use raftsman_api::backend::{Backend, Reach};
 use raftsman_network::border::{
     HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, Policies, ServiceEntry, Services,
-    SharedAddresses,
+    SharedAddresses, TcpConnection, Tracked,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -32,6 +35,9 @@ pub struct FakeNetwork {
     pub carried: Mutex<BTreeMap<IpAddr, Instant>>,
     /// Addresses that another machine on the link answers for.
     pub elsewhere: Mutex<BTreeSet<IpAddr>>,
+    /// Connections that go through this machine, each with where it leads.
+    pub led: Mutex<BTreeMap<TcpConnection, IpAddr>>,
+    pub tickled: Mutex<Vec<TcpConnection>>,
     /// Held: the kernel is slow.
     pub busy: tokio::sync::Mutex<()>,
 }
@@ -148,5 +154,25 @@ impl SharedAddresses for FakeNetwork {
     async fn elsewhere(&self, addresses: &[IpAddr]) -> Result<Vec<IpAddr>, NetworkError> {
         let elsewhere = self.elsewhere.lock();
         Ok(addresses.iter().copied().filter(|address| elsewhere.contains(address)).collect())
+    }
+
+    async fn connections(&self, _: &[IpAddr]) -> Result<BoxStream<'static, Vec<Tracked>>, NetworkError> {
+        let there: Vec<Tracked> = self.led.lock().keys().copied().map(Tracked::Established).collect();
+        Ok(futures::stream::iter([there]).chain(futures::stream::pending()).boxed())
+    }
+
+    async fn forget(&self, addresses: &[IpAddr], led_to: &[IpNet]) -> Result<Vec<TcpConnection>, NetworkError> {
+        let mut lost = Vec::new();
+        self.led.lock().retain(|connection, to| {
+            let goes = addresses.contains(&connection.server.ip()) && led_to.iter().any(|range| range.contains(&*to));
+            lost.extend(goes.then_some(*connection));
+            !goes
+        });
+        Ok(lost)
+    }
+
+    async fn tickle(&self, connections: Vec<TcpConnection>) -> Result<(), NetworkError> {
+        self.tickled.lock().extend(connections);
+        Ok(())
     }
 }

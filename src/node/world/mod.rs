@@ -24,7 +24,7 @@ use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation, SILENT};
 use raftsman_api::volumes::SCRUBBED_BY;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// The label that ties an endpoint slice to its service.
@@ -54,7 +54,7 @@ pub struct World {
     /// Addresses of load balancers, each with the node that carries it.
     carriers: Carriers,
     /// Nodes whose machines do not answer.
-    silent: BTreeSet<String>,
+    silent: Silent,
     isolations: Isolations,
     /// How nodes reach each other's pods.
     backend: Backend,
@@ -62,6 +62,23 @@ pub struct World {
 
 /// Nodes by the addresses of load balancers that they carry.
 pub type Carriers = BTreeMap<IpAddr, String>;
+
+/// Names of nodes whose machines do not answer.
+pub type Silent = BTreeSet<String>;
+
+/// A node's own addresses.
+pub fn internal_ips(node: &Node) -> impl Iterator<Item = IpAddr> {
+    let all = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+    all.filter(|one| one.type_ == "InternalIP").filter_map(|one| one.address.parse().ok())
+}
+
+/// Where the agent of a node listens, if it is ready.
+pub fn ready_agent(node: &Node) -> Option<SocketAddr> {
+    let status = node.status.as_ref()?;
+    status.conditions.iter().flatten().find(|one| one.type_ == "Ready" && one.status == "True")?;
+    let port = status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port;
+    Some(SocketAddr::new(internal_ips(node).next()?, u16::try_from(port).ok()?))
+}
 
 fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<Arc<T>, serde_json::Error> {
     serde_json::from_slice(json).map(Arc::new)
@@ -375,6 +392,11 @@ impl World {
     /// The node's machine does not answer.
     pub fn is_silent(&self, node: &str) -> bool {
         self.silent.contains(node)
+    }
+
+    /// All such nodes.
+    pub fn silent(&self) -> &Silent {
+        &self.silent
     }
 
     /// Addresses of load balancers, each with the node that carries it.
