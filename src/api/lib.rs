@@ -8,6 +8,7 @@ pub mod backend;
 pub mod bootstrap_token;
 pub mod cause;
 pub mod cel;
+pub mod certificates;
 pub mod conditions;
 pub mod config;
 pub mod cron;

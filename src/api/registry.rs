@@ -75,6 +75,8 @@ registry! {
     kinds::RuntimeClass,
     kinds::ApiService,
     kinds::CertificateSigningRequest,
+    kinds::ClusterTrustBundle,
+    kinds::PodCertificateRequest,
     kinds::CsiDriver,
     kinds::CsiNode,
     kinds::CsiStorageCapacity,

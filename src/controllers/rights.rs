@@ -42,7 +42,7 @@ fn written_by(duty: &str) -> &'static [&'static str] {
         "serviceaccount-token-controller" => &["secrets", "serviceaccounts"],
         "token-cleaner" => &["secrets"],
         "bootstrap-signer" | "root-ca-certificate-publisher-controller" => &["configmaps"],
-        "certificate-controller" => &["certificatesigningrequests"],
+        "certificate-controller" => &["certificatesigningrequests", "podcertificaterequests"],
         "clusterrole-aggregation-controller" => &["clusterroles"],
         "resourcequota-controller" => &["resourcequotas"],
         "flow-control-controller" => &["flowschemas", "prioritylevelconfigurations"],

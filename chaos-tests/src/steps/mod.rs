@@ -8,6 +8,7 @@ mod bad_input;
 mod balancer;
 mod browser;
 mod by_hand;
+mod certificates;
 mod cli;
 mod control;
 mod counting;
@@ -147,6 +148,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("api: a group that another server serves", extending::groups),
         ("autoscaling: by what an adapter of metrics says", autoscaling::by_metrics),
         ("api: a pod's token may what its role says", accounts::tokens),
+        ("api: a pod gets its certificate of a signer", certificates::of_a_pod),
         ("api: fifty clients at once and one quota", quota::exact),
         ("cli: our own verbs", cli::verbs),
         ("manual: what it shows works", manual::examples),

@@ -17,6 +17,7 @@ mod quota;
 mod requestor;
 mod runtime_class;
 mod service_account;
+mod signers;
 mod tolerations;
 mod webhook;
 
@@ -120,6 +121,7 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn Admission>> {
         Box::new(device_admin::DeviceAdminAccess),
         Box::new(escalation::Escalation(access.rbac().clone())),
         Box::new(requestor::Requestor),
+        Box::new(signers::Signers),
         Box::new(policy::Mutating::default()),
         Box::new(policy::Validating::default()),
         // After all others, as they see the object that will be stored.

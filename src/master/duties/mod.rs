@@ -11,7 +11,7 @@ mod local_services;
 mod ready;
 mod services;
 mod signing;
-mod tables;
+pub(crate) mod tables;
 mod usages;
 mod views;
 

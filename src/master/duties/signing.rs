@@ -4,6 +4,7 @@ use super::{ApiExecutor, tables};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
+use raftsman_api::certificates::POD_REQUESTS;
 use raftsman_api::kind::Subresource;
 use raftsman_api::value::At;
 use raftsman_api::{meta, time};
@@ -24,6 +25,8 @@ const EVERY: Duration = Duration::from_secs(600);
 const ANSWERED: i64 = 3600;
 /// One that nobody has answered, for a day.
 const PENDING: i64 = 24 * 3600;
+/// A pod's, answered or not: its node has the answer by then, or asks anew.
+const OF_A_POD: i64 = 15 * 60;
 
 /// Signs with the cluster's authority.
 pub struct Signing {
@@ -40,7 +43,8 @@ impl Signing {
             let view = self.store.view();
             let now = Timestamp::now();
             let plan = view.list(&Resource::from(REQUESTS), None).filter_map(|object| self.plan(object, now));
-            for action in plan.collect::<Vec<Action>>() {
+            let old = view.list(&Resource::from(POD_REQUESTS), None).filter(|object| is_over(&object.json, now));
+            for action in plan.chain(old.map(|object| delete(object))).collect::<Vec<Action>>() {
                 if let Err(error) = self.executor.execute(CONTROLLER, &action).await {
                     tracing::debug!(%error, %action, "not written");
                 }
@@ -52,8 +56,7 @@ impl Signing {
     fn plan(&self, object: &Object, now: Timestamp) -> Option<Action> {
         let request: Value = serde_json::from_slice(&object.json).ok()?;
         if is_old(&request, now) {
-            let (uid, revision) = (object.meta.uid.clone(), Some(object.revision));
-            return Some(Action::Delete { key: object.key.clone(), uid, revision, grace: None, propagation: None });
+            return Some(delete(object));
         }
         let signer = waits_for(&request)?;
         let signed = Authority::load(&self.pki).and_then(|authority| sign(signer, &authority, &request, now));
@@ -61,6 +64,18 @@ impl Signing {
         let object = answered(request, signed, &time::seconds(now));
         Some(Action::Update { key, revision, object, part: Some(Subresource::Status) })
     }
+}
+
+fn delete(object: &Object) -> Action {
+    let (uid, revision) = (object.meta.uid.clone(), Some(object.revision));
+    Action::Delete { key: object.key.clone(), uid, revision, grace: None, propagation: None }
+}
+
+/// Of a pod's request.
+fn is_over(request: &[u8], now: Timestamp) -> bool {
+    let request: Value = serde_json::from_slice(request).unwrap_or_default();
+    let made = time::parse(request.text("metadata.creationTimestamp"));
+    made.is_some_and(|made| now.as_second() - made.as_second() > OF_A_POD)
 }
 
 /// Who is to sign a request now: it is approved, and has neither certificate nor refusal.

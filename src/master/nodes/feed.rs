@@ -4,6 +4,7 @@ use crate::policies::{News, Told};
 use bytes::Bytes;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use raftsman_api::backend::SETTINGS;
+use raftsman_api::certificates::TRUST_BUNDLES;
 use raftsman_api::config::DNS_CONFIG_MAP;
 use raftsman_api::devices;
 use raftsman_api::kind::read;
@@ -20,8 +21,17 @@ use std::sync::Arc;
 /// The index entry under which pods are found by node.
 pub(crate) const POD_NODE: &str = "pod-node";
 /// Resources that every node gets whole.
-pub(super) const SHARED: [&str; 8] =
-    ["services", "discovery.k8s.io/endpointslices", "nodes", CSI_DRIVERS, RESERVATIONS, SILENT, SETTINGS, CLASSES];
+pub(super) const SHARED: [&str; 9] = [
+    "services",
+    "discovery.k8s.io/endpointslices",
+    "nodes",
+    CSI_DRIVERS,
+    RESERVATIONS,
+    SILENT,
+    SETTINGS,
+    CLASSES,
+    TRUST_BUNDLES,
+];
 const CLASSES: &str = "node.k8s.io/runtimeclasses";
 
 /// Resources of which a node gets what its pods name.

@@ -1,5 +1,6 @@
 //! Streams of nodes: desired state down, status up, signs of life to the leader.
 
+mod certificates;
 mod devices;
 mod feed;
 mod heartbeats;

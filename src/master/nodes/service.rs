@@ -1,5 +1,6 @@
 //! The gRPC service that nodes connect to.
 
+use crate::nodes::certificates::certificate;
 use crate::nodes::feed::Feed;
 use crate::nodes::leader::millis;
 use crate::nodes::stream::{self, ACK_WITHIN};
@@ -11,7 +12,10 @@ use raftsman_apiserver::write::Api;
 use raftsman_controllers::Scribe;
 use raftsman_proto::v1::masters_server::Masters;
 use raftsman_proto::v1::node_message::Message;
-use raftsman_proto::v1::{MasterMessage, NodeMessage, PodTokenRequest, PodTokenResponse, RenewRequest, RenewResponse};
+use raftsman_proto::v1::{
+    MasterMessage, NodeMessage, PodCertificateRequest, PodCertificateResponse, PodTokenRequest, PodTokenResponse,
+    RenewRequest, RenewResponse,
+};
 use raftsman_store::border::Members;
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,6 +111,18 @@ impl Masters for MastersService {
             Ok(Err(refused)) => Err(refusal(refused)),
             Err(error) => Err(Status::unavailable(error.to_string())),
         }
+    }
+
+    async fn pod_certificate(
+        &self,
+        request: Request<PodCertificateRequest>,
+    ) -> Result<Response<PodCertificateResponse>, Status> {
+        let identity = Identity::of(&request)?;
+        identity.require(NODES)?;
+        let (api, asked) = (self.0.api.clone(), request.into_inner());
+        self.welcome(&identity, &asked.cluster_id, &asked.node)?;
+        let issued = self.0.work.spawn(async move { certificate(&api, &asked).await }).await;
+        issued.map_err(|error| Status::unavailable(error.to_string()))?.map(Response::new).map_err(refusal)
     }
 }
 

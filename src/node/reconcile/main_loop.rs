@@ -164,7 +164,7 @@ impl MainLoop {
                 self.pod_changed(name);
                 self.tend_mirror(name);
             }
-            Change::Secret(_) | Change::ConfigMap(_) | Change::Claim(_) => self.content_changed(change),
+            Change::Secret(_) | Change::ConfigMap(_) | Change::Trust | Change::Claim(_) => self.content_changed(change),
             Change::Driver(_) => {
                 self.shared.volumes.drivers.tell();
                 self.content_changed(change);

@@ -144,6 +144,13 @@ impl Masters for Service {
         }
     }
 
+    async fn pod_certificate(
+        &self,
+        _: Request<raftsman_proto::v1::PodCertificateRequest>,
+    ) -> Result<Response<raftsman_proto::v1::PodCertificateResponse>, Status> {
+        Err(Status::failed_precondition("no signer answers"))
+    }
+
     async fn connect(&self, request: Request<Streaming<NodeMessage>>) -> Result<Response<Self::ConnectStream>, Status> {
         let mut inbound = request.into_inner();
         let (sender, receiver) = mpsc::channel(64);

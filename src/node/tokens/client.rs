@@ -1,16 +1,17 @@
-//! Asks the masters for tokens, on a connection of its own.
+//! Asks the masters for tokens and certificates, on a connection of its own.
 
 use crate::stream::{Identity, reach};
+use bytes::Bytes;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
-use raftsman_proto::v1::PodTokenRequest;
 use raftsman_proto::v1::masters_client::MastersClient;
+use raftsman_proto::v1::{PodCertificateRequest, PodCertificateResponse, PodTokenRequest};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
-use tonic::Code;
 use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
 
 use super::Ask;
 
@@ -46,7 +47,6 @@ impl TokenClient {
     /// # Errors
     /// Why the masters refuse it, or that none answers.
     pub async fn fetch(&self, pod: &Pod, ask: &Ask) -> Result<String, String> {
-        let text = |part: &Option<String>| part.clone().unwrap_or_default();
         let request = PodTokenRequest {
             cluster_id: self.cluster_id.clone(),
             node: self.node.clone(),
@@ -56,6 +56,39 @@ impl TokenClient {
             audience: ask.audience.clone(),
             expiration_seconds: ask.seconds,
         };
+        let ask = |mut master: MastersClient<Channel>, request| async move { master.pod_token(request).await };
+        Ok(self.ask(request, ask).await?.token)
+    }
+
+    /// A certificate for this key, as the source at this place of this volume of the pod asks for it.
+    ///
+    /// # Errors
+    /// Its signer has not answered or has refused it, or no master answers.
+    pub async fn certificate(
+        &self,
+        pod: &Pod,
+        (volume, source): (&str, u32),
+        stub: Bytes,
+    ) -> Result<PodCertificateResponse, String> {
+        let request = PodCertificateRequest {
+            cluster_id: self.cluster_id.clone(),
+            node: self.node.clone(),
+            namespace: text(&pod.metadata.namespace),
+            name: text(&pod.metadata.name),
+            uid: text(&pod.metadata.uid),
+            volume: volume.to_owned(),
+            source,
+            stub,
+        };
+        self.ask(request, |mut master, request| async move { master.pod_certificate(request).await }).await
+    }
+
+    /// One master after the other, until one has judged.
+    async fn ask<R: Clone, A, F: Future<Output = Result<Response<A>, Status>>>(
+        &self,
+        request: R,
+        ask: impl Fn(MastersClient<Channel>, R) -> F,
+    ) -> Result<A, String> {
         let tries = self.masters.read().len();
         let mut why = "no master is known yet".to_owned();
         for _ in 0..tries {
@@ -66,8 +99,8 @@ impl TokenClient {
                     continue;
                 }
             };
-            match timeout(PATIENCE, MastersClient::new(channel).pod_token(request.clone())).await {
-                Ok(Ok(answer)) => return Ok(answer.into_inner().token),
+            match timeout(PATIENCE, ask(MastersClient::new(channel), request.clone())).await {
+                Ok(Ok(answer)) => return Ok(answer.into_inner()),
                 Ok(Err(status)) if is_final(status.code()) => return Err(status.message().to_owned()),
                 Ok(Err(status)) => why = format!("no master answers: {}", status.message()),
                 Err(_) => why = format!("no master answers within {PATIENCE:?}"),
@@ -104,6 +137,10 @@ impl TokenClient {
             *connection = Connection { at: at.wrapping_add(1), channel: None };
         }
     }
+}
+
+fn text(part: &Option<String>) -> String {
+    part.clone().unwrap_or_default()
 }
 
 /// The masters have judged: another one would say the same.

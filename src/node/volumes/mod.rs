@@ -1,6 +1,7 @@
 //! Volumes: one type a file. To add one: its file, and its line in [`of`].
 
 mod atomic;
+mod certificate;
 mod claim;
 mod config_map;
 mod content;
@@ -21,6 +22,7 @@ mod scrub;
 mod secret;
 mod set;
 mod token;
+mod trust;
 mod usage;
 mod waiting;
 
@@ -85,7 +87,7 @@ pub struct Context {
     pub host: Arc<Host>,
     /// `securityContext.fsGroup`.
     pub fs_group: Option<u32>,
-    /// Tokens of the pod's service account.
+    /// Tokens of the pod's service account, and its certificates.
     pub tokens: Issued,
 }
 

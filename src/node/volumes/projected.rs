@@ -1,10 +1,10 @@
 //! `projected`: several sources in one directory.
 
-use super::content::{checked, mode, project};
+use super::content::project;
 use super::empty_dir::tmpfs;
-use super::{Content, Context, File, Volume, VolumeError, atomic, config_map, downward, secret, token};
+use super::{Content, Context, Volume, VolumeError, atomic, certificate, config_map, downward, secret, token, trust};
 use crate::world::World;
-use k8s_openapi::api::core::v1::{ClusterTrustBundleProjection, ProjectedVolumeSource, VolumeProjection};
+use k8s_openapi::api::core::v1::{ProjectedVolumeSource, VolumeProjection};
 use std::path::PathBuf;
 
 pub(super) struct ProjectedVolume(pub ProjectedVolumeSource);
@@ -35,25 +35,15 @@ impl ProjectedVolume {
             return token::file(source, default, context);
         }
         if let Some(source) = &source.cluster_trust_bundle {
-            return trusted(source, default);
+            return trust::file(source, default, world);
+        }
+        if let Some(source) = &source.pod_certificate {
+            return certificate::files(source, default, context);
         }
         let json = serde_json::to_value(source).unwrap_or_default();
         let kind = json.as_object().and_then(|all| all.keys().next()).cloned().unwrap_or_default();
         Err(VolumeError(format!("projected volume source {kind} is not supported")))
     }
-}
-
-/// This cluster keeps no ClusterTrustBundles: who can do without one gets an empty file.
-fn trusted(source: &ClusterTrustBundleProjection, default: Option<i32>) -> Result<Content, VolumeError> {
-    if source.optional == Some(true) {
-        let file = File { data: Vec::new(), mode: mode(None, default), user: None };
-        return Ok(Content::from([(checked(&source.path)?.to_owned(), file)]));
-    }
-    let which = match (&source.name, &source.signer_name) {
-        (Some(name), _) => format!("clustertrustbundle {name:?}"),
-        (None, signer) => format!("clustertrustbundle of signer {:?}", signer.as_deref().unwrap_or_default()),
-    };
-    Err(VolumeError(format!("{which} not found: this cluster has no ClusterTrustBundles")))
 }
 
 impl Volume for ProjectedVolume {

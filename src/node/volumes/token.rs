@@ -13,16 +13,20 @@ pub(super) fn file(
     default: Option<i32>,
     context: &Context,
 ) -> Result<Content, VolumeError> {
-    let token = match context.tokens.get(&Ask::of(source)) {
+    let token = match context.tokens.tokens.get(&Ask::of(source)) {
         Some(Ok(token)) => token,
         Some(Err(error)) => return Err(VolumeError(format!("failed to fetch token: {error}"))),
         None => return Err(VolumeError("failed to fetch token: it was not asked for".to_owned())),
     };
+    Ok(Content::from([(checked(&source.path)?.to_owned(), guarded(token.text.clone(), default, context))]))
+}
+
+/// A file with credentials of the pod.
+pub(super) fn guarded(text: String, default: Option<i32>, context: &Context) -> File {
     let user = only_user(&context.pod);
     let private = user.is_some() || context.fs_group.is_some();
     let mode = if private { PRIVATE } else { mode(None, default) };
-    let file = File { data: token.text.clone().into_bytes(), mode, user };
-    Ok(Content::from([(checked(&source.path)?.to_owned(), file)]))
+    File { data: text.into_bytes(), mode, user }
 }
 
 /// The user that all containers of the pod run as, if the pod says so of each.

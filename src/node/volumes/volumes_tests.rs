@@ -52,6 +52,31 @@ fn read(path: &Path) -> String {
 }
 
 #[test]
+fn trust_anchors_are_those_of_the_bundles_that_are_meant_each_once() {
+    let (dir, world) = (tempfile::tempdir().unwrap(), RwLock::<World>::default());
+    let block = |text: &str| format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n");
+    let bundle = |name: &str, signer: &str, stage: &str, anchors: String| {
+        let json =
+            json!({"metadata": {"labels": {"stage": stage}}, "spec": {"signerName": signer, "trustBundle": anchors}});
+        let (resource, name) = (raftsman_api::certificates::TRUST_BUNDLES, (String::new(), name.to_owned()));
+        world.write().put(resource, &name, json.to_string().as_bytes()).unwrap();
+    };
+    bundle("a", "x.io/a", "live", format!("Ours:\n{}{}", block("BBBB"), block("AAAA")));
+    bundle("b", "x.io/a", "live", block("BBBB"));
+    bundle("c", "x.io/a", "next", block("CCCC"));
+    bundle("d", "x.io/b", "live", block("DDDD"));
+    let sources = json!([
+        {"clusterTrustBundle": {"signerName": "x.io/a", "labelSelector": {"matchLabels": {"stage": "live"}}, "path": "live"}},
+        {"clusterTrustBundle": {"name": "d", "path": "named"}},
+        {"clusterTrustBundle": {"signerName": "x.io/a", "optional": true, "path": "unselected"}},
+    ]);
+    let pod = pod(json!([{"name": "v", "projected": {"sources": sources}}]));
+    let places = set_up(&pod, &facts(), dir.path(), &host(dir.path()), &world, &Issued::default()).unwrap();
+    let files = ["live", "named", "unselected"].map(|file| read(&places["v"].join(file)));
+    assert_eq!(files, [block("AAAA") + &block("BBBB"), block("DDDD"), String::new()]);
+}
+
+#[test]
 fn config_files_follow_their_map_at_once() {
     let (dir, world) = (tempfile::tempdir().unwrap(), RwLock::default());
     map(&world, json!({"a": "1", "b": "2"}));
@@ -106,7 +131,7 @@ fn what_is_absent_or_unsupported_is_named() {
         ),
         (
             json!({"name": "v", "projected": {"sources": [{"clusterTrustBundle": {"name": "ca", "path": "t"}}]}}),
-            "clustertrustbundle \"ca\" not found: this cluster has no ClusterTrustBundles",
+            "clustertrustbundle \"ca\" not found",
         ),
         (json!({"name": "v", "hostPath": {"path": "/none/such", "type": "Directory"}}), "hostPath type check failed"),
     ] {
@@ -403,7 +428,10 @@ fn a_token_is_for_those_who_may_use_it() {
     let dir = tempfile::tempdir().unwrap();
     let source =
         json!([{"serviceAccountToken": {"audience": "vault", "expirationSeconds": 600, "path": "deep/token"}}]);
-    let tokens = |token| Issued::from([(Ask { audience: "vault".to_owned(), seconds: 600 }, token)]);
+    let tokens = |token| Issued {
+        tokens: [(Ask { audience: "vault".to_owned(), seconds: 600 }, token)].into(),
+        ..Issued::default()
+    };
     let show = |uid: &str, context: Value, tokens: &Issued| {
         let mut pod = pod(json!([{"name": "v", "projected": {"defaultMode": 0o444, "sources": source}}]));
         let own = Arc::make_mut(&mut pod);

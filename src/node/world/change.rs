@@ -15,6 +15,8 @@ pub enum Change {
     Secret(Name),
     /// A ConfigMap.
     ConfigMap(Name),
+    /// A ClusterTrustBundle.
+    Trust,
     /// A service or one of its endpoint slices.
     Service(Name),
     /// A claim of devices; or one of a volume, the volume that is bound to it, or how that is attached.

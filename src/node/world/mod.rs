@@ -13,12 +13,14 @@ pub use names::{api_objects, claim_of, names};
 use statics::Statics;
 
 use crate::plan::gather;
+use k8s_openapi::api::certificates::v1beta1::ClusterTrustBundle;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::node::v1::RuntimeClass;
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use raftsman_api::backend::{Backend, SETTINGS};
+use raftsman_api::certificates::TRUST_BUNDLES;
 use raftsman_api::devices::CLAIMS as DEVICE_CLAIMS;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation, SILENT};
@@ -41,6 +43,7 @@ pub struct World {
     statics: Statics,
     secrets: BTreeMap<Name, Arc<Secret>>,
     config_maps: BTreeMap<Name, Arc<ConfigMap>>,
+    trust_bundles: BTreeMap<String, Arc<ClusterTrustBundle>>,
     classes: BTreeMap<String, Arc<RuntimeClass>>,
     services: BTreeMap<Name, Arc<Service>>,
     slices: BTreeMap<Name, Arc<EndpointSlice>>,
@@ -126,6 +129,10 @@ impl World {
             "configmaps" => {
                 self.config_maps.insert(key.clone(), decode(json)?);
                 vec![Change::ConfigMap(key)]
+            }
+            TRUST_BUNDLES => {
+                self.trust_bundles.insert(key.1, decode(json)?);
+                vec![Change::Trust]
             }
             CLASSES => {
                 self.classes.insert(key.1, decode(json)?);
@@ -213,6 +220,7 @@ impl World {
             }
             "secrets" => self.secrets.remove(name).map(|_| Change::Secret(key())).into_iter().collect(),
             "configmaps" => self.config_maps.remove(name).map(|_| Change::ConfigMap(key())).into_iter().collect(),
+            TRUST_BUNDLES => self.trust_bundles.remove(&name.1).map(|_| Change::Trust).into_iter().collect(),
             CLASSES => {
                 self.classes.remove(&name.1);
                 Vec::new()
@@ -387,6 +395,11 @@ impl World {
         let names = self.slices_of.get(service).into_iter().flatten();
         let namespace = service.0.clone();
         names.filter_map(move |name| self.slices.get(&(namespace.clone(), name.clone())))
+    }
+
+    /// All ClusterTrustBundles.
+    pub fn trust_bundles(&self) -> impl Iterator<Item = (&String, &Arc<ClusterTrustBundle>)> {
+        self.trust_bundles.iter()
     }
 
     /// The node's machine does not answer.

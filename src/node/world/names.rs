@@ -11,6 +11,10 @@ pub fn names(pod: &Pod, change: &Change) -> bool {
         Change::Secret(name) => here(name) && secrets(spec).chain(pull_secrets(spec)).any(|secret| secret == name.1),
         Change::ConfigMap(name) => here(name) && config_maps(spec).any(|map| map == name.1),
         Change::Claim(name) => here(name) && claims(pod).any(|claim| claim == name.1),
+        Change::Trust => {
+            let projected = spec.volumes.iter().flatten().filter_map(|volume| volume.projected.as_ref());
+            projected.flat_map(|volume| volume.sources.iter().flatten()).any(|one| one.cluster_trust_bundle.is_some())
+        }
         Change::Driver(_) => {
             let volumes = spec.volumes.iter().flatten();
             claims(pod).next().is_some() || volumes.into_iter().any(|volume| volume.csi.is_some())

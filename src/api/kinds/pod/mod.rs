@@ -4,6 +4,7 @@ mod affinity;
 mod alike;
 mod app_armor;
 mod cells;
+mod certificates;
 mod claims;
 mod container;
 mod defaults;

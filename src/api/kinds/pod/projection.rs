@@ -1,5 +1,6 @@
 //! What is wrong with volumes that show the pod itself, or several sources in one directory.
 
+use super::certificates::{certificate, trust_bundle};
 use super::env::{field_ref, resource_ref};
 use super::spec::text;
 use super::volume::{file_path, items, mode};
@@ -63,6 +64,10 @@ fn one(source: &VolumeProjection, path: &str) -> Vec<Cause> {
         }
         causes.extend(file_path(&token.path, &format!("{at}.path")));
     }
+    let bundles = source.cluster_trust_bundle.iter();
+    causes.extend(bundles.flat_map(|found| trust_bundle(found, &format!("{path}.clusterTrustBundle"))));
+    causes
+        .extend(source.pod_certificate.iter().flat_map(|found| certificate(found, &format!("{path}.podCertificate"))));
     let given = [
         source.config_map.is_some(),
         source.secret.is_some(),

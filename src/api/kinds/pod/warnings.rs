@@ -16,7 +16,7 @@ const CONTAINER: &[Rule] = &[
     ("securityContext.seLinuxOptions", is_given, NO_LSM),
 ];
 
-/// What nodes make volumes of, and projected ones.
+/// What nodes make volumes of.
 const VOLUMES: &[&str] = &[
     "name",
     "configMap",
@@ -32,14 +32,13 @@ const VOLUMES: &[&str] = &[
     "projected",
     "secret",
 ];
-const PROJECTED: &[&str] = &["configMap", "downwardAPI", "secret", "serviceAccountToken"];
 
 const NO_LSM: &str = "containers get no label of SELinux";
 
 /// The pod will wait for these, and its Events say so too.
-fn sources(holder: &Value, path: &str, made: &[&str], out: &mut Vec<String>) {
+fn sources(holder: &Value, path: &str, out: &mut Vec<String>) {
     let given = holder.as_object().into_iter().flat_map(|holder| holder.keys());
-    for source in given.filter(|source| !made.contains(&source.as_str())) {
+    for source in given.filter(|source| !VOLUMES.contains(&source.as_str())) {
         out.push(unserved(&format!("{path}.{source}"), "the pod waits for a volume that no node can make"));
     }
 }
@@ -49,11 +48,7 @@ pub fn spec_warnings(spec: &Value, path: &str) -> Vec<String> {
     let mut out = slips(spec, path);
     judge(spec, path, POD, &mut out);
     for (at, volume) in spec.list("volumes").iter().enumerate() {
-        let path = format!("{path}.volumes[{at}]");
-        sources(volume, &path, VOLUMES, &mut out);
-        for (at, projected) in volume.list("projected.sources").iter().enumerate() {
-            sources(projected, &format!("{path}.projected.sources[{at}]"), PROJECTED, &mut out);
-        }
+        sources(volume, &format!("{path}.volumes[{at}]"), &mut out);
     }
     for list in ["initContainers", "containers"] {
         for (at, container) in spec.list(list).iter().enumerate() {
@@ -102,7 +97,6 @@ mod tests {
             [
                 ("spec.template.spec.os.name", "all nodes run Linux"),
                 ("spec.template.spec.volumes[0].iscsi", waits),
-                ("spec.template.spec.volumes[1].projected.sources[0].podCertificate", waits),
                 ("spec.template.spec.containers[1].lifecycle.stopSignal", "the signal is that of the image"),
             ]
         );

@@ -163,7 +163,7 @@ impl Kind for CertificateSigningRequest {
 }
 
 /// `DOMAIN/NAME`, and required.
-fn signer(name: &str, path: &str) -> Vec<Cause> {
+pub(super) fn signer(name: &str, path: &str) -> Vec<Cause> {
     if name.is_empty() {
         return vec![Cause::required(path, "")];
     }

@@ -4,6 +4,7 @@
 mod autoscalers;
 mod batch;
 mod budgets;
+mod certificates;
 mod cron_jobs;
 mod daemons;
 mod extreme;

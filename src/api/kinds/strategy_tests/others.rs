@@ -135,7 +135,7 @@ fn kinds_are_replaced_and_deleted_as_upstream_does_it() {
         only_as_seen.join(" "),
         "leases poddisruptionbudgets customresourcedefinitions validatingwebhookconfigurations mutatingwebhookconfigurations \
          validatingadmissionpolicies validatingadmissionpolicybindings mutatingadmissionpolicies mutatingadmissionpolicybindings \
-         runtimeclasses apiservices csidrivers csinodes csistoragecapacities volumeattachments"
+         runtimeclasses apiservices clustertrustbundles podcertificaterequests csidrivers csinodes csistoragecapacities volumeattachments"
     );
     assert_eq!(
         created.join(" "),

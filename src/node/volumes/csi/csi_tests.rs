@@ -172,7 +172,7 @@ async fn a_volume_of_the_pods_own_comes_with_what_the_driver_asks_for() {
     let asks = crate::volumes::asks(&own, &site.world.read());
     assert_eq!(asks, [Ask { audience: "vault".to_owned(), seconds: 3600 }]);
     let token = Token { text: "secret".to_owned(), begin: Default::default(), end: Default::default() };
-    let tokens = Issued::from([(asks[0].clone(), Ok(token))]);
+    let tokens = Issued { tokens: [(asks[0].clone(), Ok(token))].into(), ..Issued::default() };
     site.set_up(&own, &tokens).await.unwrap();
     let calls = driver.calls();
     let told = calls[0].clone();

@@ -258,7 +258,7 @@ impl CsiVolume {
         }
         let mut given = serde_json::Map::new();
         for ask in Self::asks(&self.rules) {
-            let token = match tokens.get(&ask) {
+            let token = match tokens.tokens.get(&ask) {
                 Some(Ok(token)) => token,
                 Some(Err(error)) => return Err(VolumeError(format!("failed to fetch token for the driver: {error}"))),
                 None => {

@@ -1,0 +1,110 @@
+//! Trust bundles, pods' requests for certificates, and the projections of both.
+
+use super::{create, refused, update};
+use crate::kind::Subresource;
+use crate::status::Cause;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
+use serde_json::{Value, json};
+
+/// Of this key, for the first of March 2026 and so many days.
+fn certificate(key: &KeyPair, is_ca: bool, days: u8) -> String {
+    let mut params = CertificateParams::default();
+    params.is_ca = if is_ca { IsCa::Ca(BasicConstraints::Unconstrained) } else { IsCa::NoCa };
+    (params.not_before, params.not_after) = (date_time_ymd(2026, 3, 1), date_time_ymd(2026, 3, 1 + days));
+    params.self_signed(key).unwrap().pem()
+}
+
+fn said(outcome: Result<Value, Vec<Cause>>) -> String {
+    let causes = outcome.err().unwrap_or_default();
+    causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect::<Vec<_>>().join("; ")
+}
+
+#[track_caller]
+fn assert_ends(outcome: Result<Value, Vec<Cause>>, end: &str) {
+    let said = said(outcome);
+    assert!(said.ends_with(end) && said.is_empty() == end.is_empty(), "{said:?}, not {end:?}");
+}
+
+#[test]
+fn a_trust_bundle_has_authorities_each_once_and_its_signer_in_its_name() {
+    let key = KeyPair::generate().unwrap();
+    let (anchor, leaf) = (certificate(&key, true, 1), certificate(&key, false, 1));
+    let bundle = |name: &str, signer: &str, anchors: &str| {
+        json!({
+            "apiVersion": "certificates.k8s.io/v1beta1", "kind": "ClusterTrustBundle", "metadata": {"name": name},
+            "spec": {"signerName": signer, "trustBundle": anchors},
+        })
+    };
+    for (name, signer, anchors, end) in [
+        ("roots", "", format!("Ours:\n{anchor}").replace('\n', "\r\n"), ""),
+        ("x.io:a:roots", "x.io/a", anchor.clone(), ""),
+        ("roots", "x.io/a", anchor.clone(), "must be named with prefix x.io:a:"),
+        ("x.io:a:roots", "", anchor.clone(), "must not have \":\" in its name"),
+        ("roots", "", "none".to_owned(), "at least one trust anchor must be provided"),
+        ("roots", "", format!("{anchor}{leaf}"), "entry 1 does not have the CA bit set"),
+        ("roots", "", key.serialize_pem(), "entry 0 has bad block type: PRIVATE"),
+        ("roots", "", anchor.repeat(2), "duplicate trust anchor (indices [0 1])"),
+    ] {
+        let said = said(create(&bundle(name, signer, &anchors)));
+        assert!(said.contains(end) && said.is_empty() == end.is_empty(), "{said:?}, not {end:?}");
+    }
+}
+
+#[test]
+fn a_pods_request_is_answered_once_with_a_certificate_for_its_key() {
+    let key = KeyPair::generate().unwrap();
+    let stub = CertificateParams::default().serialize_request(&key).unwrap().der().to_vec();
+    let request = |stub: &[u8]| {
+        json!({
+            "apiVersion": "certificates.k8s.io/v1beta1", "kind": "PodCertificateRequest",
+            "metadata": {"name": "r", "namespace": "d"},
+            "spec": {
+                "signerName": "x.io/a", "podName": "p", "podUID": "1", "serviceAccountName": "s", "serviceAccountUID": "2",
+                "nodeName": "n", "nodeUID": "3", "stubPKCS10Request": STANDARD.encode(stub),
+            },
+        })
+    };
+    let mut forged = stub.clone();
+    *forged.last_mut().unwrap() ^= 1;
+    assert_ends(create(&request(&forged)), "invalid signature");
+    let pending = create(&request(&stub)).unwrap();
+    assert_eq!(pending["spec"]["maxExpirationSeconds"], 86400);
+
+    let conditions = |kind: &str| json!([{"type": kind, "status": "True", "reason": "So", "message": "", "lastTransitionTime": "2026-03-01T00:00:00Z"}]);
+    let answer = |old: &Value, field: &str, value: Value| {
+        let mut new = old.clone();
+        new["status"] = json!({
+            "conditions": conditions("Issued"), "certificateChain": certificate(&key, false, 1),
+            "notBefore": "2026-03-01T00:00:00Z", "beginRefreshAt": "2026-03-01T12:00:00Z", "notAfter": "2026-03-02T00:00:00Z",
+        });
+        new["status"][field] = value;
+        update(&new, old, Some(Subresource::Status))
+    };
+    let another = certificate(&KeyPair::generate().unwrap(), false, 1);
+    for (field, value, end) in [
+        ("certificateChain", json!(another), "was not issued to the requested public key"),
+        ("certificateChain", json!(certificate(&key, false, 2)), "<= spec.maxExpirationSeconds (86400)"),
+        ("notAfter", json!("2026-03-03T00:00:00Z"), "NotAfter time encoded in the leaf certificate"),
+        ("beginRefreshAt", json!("2026-03-01T23:55:00Z"), "10 minutes before status.notAfter"),
+        ("conditions", conditions("Denied"), "when denying or failing the PodCertificateRequest"),
+    ] {
+        assert_ends(answer(&pending, field, value), end);
+    }
+    let issued = answer(&pending, "conditions", conditions("Issued")).unwrap();
+    assert_ends(answer(&issued, "conditions", conditions("Issued")), "is issued, denied, or failed");
+}
+
+#[test]
+fn projections_say_which_anchors_and_which_key() {
+    refused(
+        "{apiVersion: v1, kind: Pod, metadata: {name: p, namespace: d}, spec: {containers: [{name: c, image: i}], volumes: [{name: v, \
+         projected: {sources: [{clusterTrustBundle: {path: a}}, {podCertificate: {signerName: x.io/a, keyType: RSA1024}}]}}]}}",
+        &[
+            "spec.volumes[0].projected.sources[0].clusterTrustBundle: Required value: either name or signerName",
+            "spec.volumes[0].projected.sources[1].podCertificate.keyType: Unsupported value: \"RSA1024\"",
+            "spec.volumes[0].projected.sources[1].podCertificate: Required value: specify at least one of",
+        ],
+    );
+}

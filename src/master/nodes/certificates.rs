@@ -1,0 +1,153 @@
+//! Certificates for a node's pods. The node brings a key; whose it is and what is asked for, the masters say.
+
+use crate::duties::tables;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use raftsman_api::certificates::POD_REQUESTS;
+use raftsman_api::status::Status;
+use raftsman_api::time;
+use raftsman_api::value::At;
+use raftsman_apiserver::write::{Api, Caller, Target, WriteOptions};
+use raftsman_proto::v1::{PodCertificateRequest, PodCertificateResponse};
+use raftsman_state::{Key, Resource, View};
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use std::time::Duration;
+
+/// A signer is waited for so long: less than a node waits for a master.
+const WAIT: Duration = Duration::from_secs(2);
+const GROUP: &str = "certificates.k8s.io";
+const PLURAL: &str = "podcertificaterequests";
+
+/// Makes the request unless it is there, and gives the signer's answer.
+///
+/// # Errors
+/// The pod is not the node's, or there is no certificate: the message says why.
+pub(super) async fn certificate(api: &Api, asked: &PodCertificateRequest) -> Result<PodCertificateResponse, Status> {
+    let store = api.store();
+    let mut view = store.read().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    let request = request(&view, asked)?;
+    let name = request.text("metadata.name");
+    let key = Key::new(&Resource::from(POD_REQUESTS), &asked.namespace, name);
+    if view.get(&key).is_none() {
+        let target = Target::named(GROUP, "v1beta1", PLURAL, &asked.namespace, "");
+        let target = target.ok_or_else(|| Status::internal(format!("{PLURAL} are not served")))?;
+        let caller = Caller::system(format!("system:node:{}", asked.node), "kubelet");
+        match api.create(&caller, &target, request.clone(), &WriteOptions::default()).await {
+            Err(status) if status.reason != "AlreadyExists" => return Err(status),
+            _ => {}
+        }
+    }
+    let answered = async {
+        loop {
+            let stored = view.get(&key).and_then(|stored| serde_json::from_slice::<Value>(&stored.json).ok());
+            if let Some(answer) = stored.as_ref().and_then(answer) {
+                return answer;
+            }
+            tables::changed(&**store, &[POD_REQUESTS], &view).await;
+            view = store.view();
+        }
+    };
+    let signer = request.text("spec.signerName");
+    let answer = tokio::time::timeout(WAIT, answered).await.unwrap_or_else(|_| Err("has no answer yet".to_owned()));
+    answer.map_err(|why| Status::bad_request(format!("PodCertificateRequest {name} to the signer {signer} {why}")))
+}
+
+/// Named after its key: a node that asks again, or another master, finds the same one.
+fn request(view: &View, asked: &PodCertificateRequest) -> Result<Value, Status> {
+    let get = |resource: &str, namespace: &str, name: &str| {
+        let found = view.get(&Key::new(&Resource::from(resource), namespace, name));
+        found.ok_or_else(|| Status::not_found("", resource, name))
+    };
+    let pod: Value = serde_json::from_slice(&get("pods", &asked.namespace, &asked.name)?.json).unwrap_or_default();
+    let volume = pod.list("spec.volumes").iter().find(|volume| volume.text("name") == asked.volume);
+    let source =
+        volume.and_then(|volume| volume.list("projected.sources").get(asked.source as usize)?.get("podCertificate"));
+    let is_own = pod.text("metadata.uid") == asked.uid && pod.text("spec.nodeName") == asked.node;
+    let is_mirror = pod.at("metadata.annotations").get("kubernetes.io/config.mirror").is_some();
+    let Some(source) = source.filter(|_| is_own && !is_mirror) else {
+        let why = format!("node {} has no such pod that asks for a certificate", asked.node);
+        return Err(Status::forbidden("", "pods", &asked.name, &why));
+    };
+    let account = Some(pod.text("spec.serviceAccountName")).filter(|name| !name.is_empty()).unwrap_or("default");
+    let digest: String = Sha256::digest(&asked.stub).iter().take(12).map(|byte| format!("{byte:02x}")).collect();
+    Ok(json!({
+        "apiVersion": "certificates.k8s.io/v1beta1",
+        "kind": "PodCertificateRequest",
+        "metadata": {
+            "name": format!("req-{digest}"),
+            "namespace": asked.namespace,
+            "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": asked.name, "uid": asked.uid}],
+        },
+        "spec": {
+            "signerName": source.at("signerName"),
+            "podName": asked.name,
+            "podUID": asked.uid,
+            "serviceAccountName": account,
+            "serviceAccountUID": &*get("serviceaccounts", &asked.namespace, account)?.meta.uid,
+            "nodeName": asked.node,
+            "nodeUID": &*get("nodes", "", &asked.node)?.meta.uid,
+            "maxExpirationSeconds": source.at("maxExpirationSeconds"),
+            "stubPKCS10Request": STANDARD.encode(&asked.stub),
+            "unverifiedUserAnnotations": source.at("userAnnotations"),
+        },
+    }))
+}
+
+/// `None`: the signer has said nothing.
+fn answer(request: &Value) -> Option<Result<PodCertificateResponse, String>> {
+    let condition = request.list("status.conditions").first()?;
+    let (kind, reason, message) = (condition.text("type"), condition.text("reason"), condition.text("message"));
+    if kind != "Issued" {
+        return Some(Err(format!("is {kind} ({reason}): {message}")));
+    }
+    let refresh_at = time::parse(request.text("status.beginRefreshAt"))?.as_second();
+    Some(Ok(PodCertificateResponse { chain: request.text("status.certificateChain").to_owned(), refresh_at }))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use raftsman_state::{Body, Meta, Op, Txn};
+    use raftsman_store::border::Store as _;
+    use raftsman_store::memory::MemoryStore;
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn a_node_asks_only_what_its_own_pods_ask() {
+        let sources = json!([{"secret": {"name": "s"}}, {"podCertificate": {"signerName": "x.io/a"}}]);
+        let pod = json!({
+            "metadata": {"uid": "u"},
+            "spec": {"nodeName": "n1", "serviceAccountName": "web", "volumes": [{"name": "v", "projected": {"sources": sources}}]},
+        });
+        let none = json!({});
+        let objects = [
+            ("pods", "d", "p", &pod),
+            ("serviceaccounts", "d", "web", &none),
+            ("nodes", "", "n1", &none),
+            ("nodes", "", "n2", &none),
+        ];
+        let ops = objects.map(|(resource, namespace, name, json)| Op::Put {
+            key: Key::new(&Resource::from(resource), namespace, name),
+            meta: Arc::new(Meta { uid: format!("of-{name}").into(), ..Meta::default() }),
+            body: Body::plain(json.to_string()),
+        });
+        let store = MemoryStore::default();
+        store.propose(Txn { ops: ops.into(), ..Txn::default() }).await.unwrap();
+        let ask = |node: &str, uid: &str, source| {
+            let (namespace, name, volume) = ("d".to_owned(), "p".to_owned(), "v".to_owned());
+            let (node, uid) = (node.to_owned(), uid.to_owned());
+            request(
+                &store.view(),
+                &PodCertificateRequest { node, namespace, name, uid, volume, source, ..Default::default() },
+            )
+        };
+        let made = ask("n1", "u", 1).unwrap();
+        let said = ["signerName", "serviceAccountUID", "nodeUID"].map(|field| made.at("spec").text(field));
+        assert_eq!(said, ["x.io/a", "of-web", "of-n1"]);
+        for (node, uid, source) in [("n2", "u", 1), ("n1", "other", 1), ("n1", "u", 0), ("n1", "u", 2)] {
+            assert_eq!(ask(node, uid, source).unwrap_err().code, 403, "{node} {uid} {source}");
+        }
+    }
+}
