@@ -56,6 +56,10 @@ pub async fn power_off(
     namespaces: &Namespaces,
     links: &Links,
 ) -> anyhow::Result<()> {
+    if host.role == Role::Node {
+        // Its kernel would go on forwarding new connections while its processes die, which no machine without power does.
+        links.remove(&cluster.link(host)).await?;
+    }
     HostProcess::of(cluster, host, namespaces)?.kill_all()?;
     let errors = unmount_below(&cluster.host_dir(host));
     // The link first: a namespace goes some time after its last user, and a link's name would be taken until then.
