@@ -8,6 +8,7 @@ use crate::rules::encode::transaction;
 use crate::rules::model::Ruleset;
 use crate::rules::place::Place;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -79,7 +80,7 @@ fn changes(step: &Step, family: IpFamily) -> usize {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(6))]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(6) })]
 
     #[test]
     fn extreme_services_cost_what_they_are(
