@@ -33,16 +33,28 @@ pub(super) struct Nfs {
 }
 
 impl Nfs {
+    /// One entry of `mountOptions` may hold several.
+    fn options(&self) -> impl Iterator<Item = &str> {
+        self.options.iter().flat_map(|entry| entry.split(',')).map(str::trim)
+    }
+
+    /// The version that the options name; the last one counts.
+    fn version(&self) -> Option<&str> {
+        self.options().filter_map(|option| option.strip_prefix("vers=").or(option.strip_prefix("nfsvers="))).last()
+    }
+
+    /// Version 3 leaves locks to programs of the node, unless told to do without.
+    fn needs_lock_manager(&self) -> bool {
+        self.version() == Some("3") && !self.options().any(|option| option == "nolock")
+    }
+
     /// What to ask the kernel for, one after the other until the server agrees. Pure.
     fn attempts(&self, address: IpAddr, target: &Path) -> Vec<RemoteMount> {
-        // One entry may hold several.
-        let options: Vec<&str> = self.options.iter().flat_map(|entry| entry.split(',')).map(str::trim).collect();
         let (flags, rest): (Vec<&str>, Vec<&str>) =
-            options.into_iter().partition(|option| RemoteMount::FLAGS.contains(option));
+            self.options().partition(|option| RemoteMount::FLAGS.contains(option));
         let passed =
             |option: &&str| !option.is_empty() && !FOR_PROGRAMS.contains(option) && !option.starts_with("retry=");
         let rest: Vec<&str> = rest.into_iter().filter(passed).collect();
-        let versioned = rest.iter().any(|option| option.starts_with("vers=") || option.starts_with("nfsvers="));
         let mut flags: Vec<String> = flags.into_iter().map(str::to_owned).collect();
         if self.read_only && !flags.iter().any(|flag| flag == "ro") {
             flags.push("ro".to_owned());
@@ -64,20 +76,33 @@ impl Nfs {
                     .join(","),
             }
         };
-        if versioned { vec![mount("")] } else { VERSIONS.into_iter().map(mount).collect() }
+        if self.version().is_some() { vec![mount("")] } else { VERSIONS.into_iter().map(mount).collect() }
     }
 
     fn failed(&self, error: &io::Error) -> VolumeError {
-        let what = format!("mount of {}:{}", self.server, self.path);
-        match error.raw_os_error() {
-            Some(libc::ENODEV) => VolumeError(format!(
-                "{what}: the kernel of this node has no NFS client: load its module (modprobe nfs) or use one that has it"
-            )),
-            Some(libc::EACCES | libc::EPERM) => {
-                VolumeError(format!("{what}: access denied by the server: does it export this directory to this node?"))
+        let why = match error.raw_os_error() {
+            Some(libc::ENODEV) => {
+                "the kernel of this node has no NFS client: load its module (modprobe nfs) or use one that has it"
+                    .into()
             }
-            _ => VolumeError(format!("{what}: {error}")),
-        }
+            Some(libc::EACCES | libc::EPERM) => {
+                "access denied by the server: does it export this directory to this node?".into()
+            }
+            Some(libc::ECONNREFUSED) if self.needs_lock_manager() => {
+                "connection refused, by the server or by this node: locks of version 3 need rpcbind and rpc.statd \
+                 on the node; start them, or add nolock to mountOptions"
+                    .into()
+            }
+            Some(libc::EPROTONOSUPPORT) => match self.version() {
+                Some(version) => format!(
+                    "the server or the kernel of this node lacks version {version}: \
+                     name another in mountOptions, or none to take the newest that both speak"
+                ),
+                None => "the server and the kernel of this node have no version in common".into(),
+            },
+            _ => error.to_string(),
+        };
+        VolumeError(format!("mount of {}:{}: {why}", self.server, self.path))
     }
 
     async fn mount(&self, address: IpAddr, target: &Path) -> Result<(), VolumeError> {
@@ -162,5 +187,25 @@ mod tests {
         let nfs = Nfs { server: "files".to_owned(), path: "/data".to_owned(), ..Nfs::default() };
         let told = nfs.failed(&io::Error::from_raw_os_error(libc::ENODEV)).0;
         assert!(told.starts_with("mount of files:/data: ") && told.contains("modprobe nfs"), "{told}");
+    }
+
+    fn told(options: &str, number: i32) -> String {
+        let nfs = Nfs { options: vec![options.to_owned()], ..Nfs::default() };
+        nfs.failed(&io::Error::from_raw_os_error(number)).0
+    }
+
+    #[test]
+    fn a_refusal_names_the_node_s_lock_manager_only_where_one_is_asked() {
+        assert!(told("hard, nfsvers=3", libc::ECONNREFUSED).contains("add nolock to mountOptions"));
+        for options in ["vers=3,nolock", "vers=3,vers=4.1", "hard"] {
+            let told = told(options, libc::ECONNREFUSED);
+            assert!(told.contains("Connection refused") && !told.contains("nolock"), "{options}: {told}");
+        }
+    }
+
+    #[test]
+    fn a_version_that_is_not_spoken_is_named() {
+        assert!(told("nfsvers=4.1", libc::EPROTONOSUPPORT).contains("lacks version 4.1"));
+        assert!(told("", libc::EPROTONOSUPPORT).contains("no version in common"));
     }
 }
