@@ -1,11 +1,13 @@
 use super::TestPki;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use raftsman_proto::v1::master_message::Message as Down;
 use raftsman_proto::v1::masters_server::{Masters, MastersServer};
 use raftsman_proto::v1::node_message::Message as Up;
 use raftsman_proto::v1::{
-    Answer, Delete, DriversReport, HeartbeatAck, Hello, MasterList, MasterMessage, NodeMessage, PodTokenRequest,
-    PodTokenResponse, PoliciesFollow, Put, RenewRequest, RenewResponse, Synced, VolumeReport, Welcome,
+    Answer, Delete, DriversReport, HeartbeatAck, Hello, MasterList, MasterMessage, NodeMessage, PodCertificateRequest,
+    PodCertificateResponse, PodTokenRequest, PodTokenResponse, PoliciesFollow, Put, RenewRequest, RenewResponse,
+    Synced, VolumeReport, Welcome,
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -49,6 +51,10 @@ pub struct Cluster {
     pub valid: Mutex<Option<std::time::Duration>>,
     /// What is given to those who ask for a token, if anything is.
     pub token: Mutex<Option<String>>,
+    /// What a signer issues, if it does.
+    pub certificate: Mutex<Option<PodCertificateResponse>>,
+    /// The keys that certificates were asked for, each as its request.
+    pub stubs: Mutex<Vec<Bytes>>,
 }
 
 /// One master on loopback.
@@ -146,9 +152,11 @@ impl Masters for Service {
 
     async fn pod_certificate(
         &self,
-        _: Request<raftsman_proto::v1::PodCertificateRequest>,
-    ) -> Result<Response<raftsman_proto::v1::PodCertificateResponse>, Status> {
-        Err(Status::failed_precondition("no signer answers"))
+        request: Request<PodCertificateRequest>,
+    ) -> Result<Response<PodCertificateResponse>, Status> {
+        self.cluster.stubs.lock().push(request.into_inner().stub);
+        let issued = self.cluster.certificate.lock().clone();
+        issued.map(Response::new).ok_or_else(|| Status::failed_precondition("no signer answers"))
     }
 
     async fn connect(&self, request: Request<Streaming<NodeMessage>>) -> Result<Response<Self::ConnectStream>, Status> {

@@ -5,6 +5,8 @@ mod client;
 mod credential;
 mod key;
 mod pod;
+#[cfg(test)]
+mod pod_tests;
 mod token;
 
 pub use client::TokenClient;

@@ -1,0 +1,47 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use super::{PodTokens, TokenClient};
+use crate::stream::Identity;
+use crate::testing::{Cluster, FakeMaster, TestPki};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use parking_lot::RwLock;
+use raftsman_proto::v1::PodCertificateResponse;
+use serde_json::json;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+#[tokio::test]
+async fn a_certificate_stays_until_its_signer_has_issued_the_next_for_a_new_key() {
+    let (dir, pki, cluster) = (tempfile::tempdir().unwrap(), TestPki::new(), Arc::new(Cluster::default()));
+    pki.write(dir.path());
+    let master = FakeMaster::start(&pki, Arc::clone(&cluster), mpsc::unbounded_channel().0).await;
+    let masters = Arc::new(RwLock::new(vec![master.address.to_string()]));
+    let client = TokenClient::new(Identity::load(dir.path()).unwrap(), "id".into(), "n1".into(), masters);
+    let tokens = PodTokens::new(Arc::new(client));
+    let source = json!({"signerName": "example.org/pods", "keyType": "ED25519", "credentialBundlePath": "bundle"});
+    let volume = json!({"name": "v", "projected": {"sources": [{"podCertificate": source}]}});
+    let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [], "volumes": [volume]}})).unwrap();
+    let signer = |issues: Option<(&str, i64)>| {
+        *cluster.certificate.lock() =
+            issues.map(|(chain, refresh_at)| PodCertificateResponse { chain: chain.to_owned(), refresh_at });
+    };
+    let second = |second| Timestamp::from_second(second).unwrap();
+    let shown =
+        async |at| tokens.bring(&pod, dir.path(), second(at)).await.certificates.pop_first().unwrap().1.unwrap();
+
+    signer(Some(("first", 1000)));
+    let first = shown(0).await;
+    assert!(tokens.wait(second(400)).is_some_and(|wait| (600..=610).contains(&wait.as_secs())));
+    signer(Some(("too early", 2000)));
+    assert_eq!(shown(999).await, first);
+
+    signer(None);
+    assert_eq!(shown(1000).await, first, "what is due is better than nothing");
+    signer(Some(("next", 2000)));
+    let next = shown(1001).await;
+    assert_eq!((next.chain.as_str(), next.due), ("next", second(2000)));
+    assert_ne!(next.key, first.key);
+    let stubs = cluster.stubs.lock();
+    assert!(matches!(&stubs[..], [_, waiting, again] if waiting == again), "a key waits for its signer: {stubs:?}");
+}
