@@ -22,7 +22,7 @@ mod watch;
 
 pub use contained::{NOT_FOUND, WORKPLACE, contained};
 pub use images::{ImageStore, ImageStoreConfig, OWN_IMAGE};
-pub use parts::mount_part;
+pub use parts::{mount_part, read_part};
 pub use pods::{LocalPods, PodsConfig, has_app_armor, purge};
 pub use preflight::{has_user_namespaces, old_kernel, preflight};
 pub use remote::{RemoteMount, mount_remote};

@@ -1,10 +1,10 @@
-//! Parts of a directory that others may write to, mounted without being led astray by their links.
+//! Parts of a directory that others may write to, mounted or read without being led astray by their links.
 
 use crate::sys;
 use nix::fcntl::OFlag;
 use nix::sys::stat::{FchmodatFlags, Mode, SFlag, fchmodat, fstat, mkdirat};
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read as _};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Component, Path, PathBuf};
 
@@ -23,6 +23,25 @@ pub fn mount_part(root: &Path, part: &Path, at: &Path) -> io::Result<()> {
     }
     make_target(at, kind == SFlag::S_IFDIR)?;
     sys::bind_open(&opened, at)
+}
+
+/// The regular file `part` of the directory `root`, which has `most` bytes or fewer.
+///
+/// # Errors
+/// It is absent, larger or no such file, or the path leads out.
+pub fn read_part(root: &Path, part: &Path, most: u64) -> io::Result<Vec<u8>> {
+    // Only named at first: to open a device or a pipe of somebody's making would be to use it.
+    let named = File::from(sys::open_beneath(&nix_open(root)?, part, libc::O_PATH).map_err(said)?);
+    if !named.metadata()?.is_file() {
+        return Err(io::Error::other("it is no regular file"));
+    }
+    let mut bytes = Vec::new();
+    let mut file = File::open(format!("/proc/self/fd/{}", named.as_raw_fd()))?.take(most.saturating_add(1));
+    file.read_to_end(&mut bytes)?;
+    if file.limit() == 0 {
+        return Err(io::Error::other(format!("it has more than {most} bytes")));
+    }
+    Ok(bytes)
 }
 
 /// A mount point of the right kind; an earlier one may have been of the other.
@@ -96,6 +115,24 @@ mod tests {
 
     fn path_of(part: &OwnedFd) -> PathBuf {
         fs::read_link(format!("/proc/self/fd/{}", part.as_raw_fd())).unwrap()
+    }
+
+    #[test]
+    fn only_regular_files_inside_are_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().join("v");
+        fs::create_dir(&root).unwrap();
+        fs::write(dir.path().join("beside"), "no").unwrap();
+        fs::write(root.join("file"), "four").unwrap();
+        symlink("file", root.join("in")).unwrap();
+        symlink("../beside", root.join("out")).unwrap();
+        std::os::unix::net::UnixListener::bind(root.join("socket")).unwrap();
+        let read = |part: &str, most| read_part(&root, Path::new(part), most);
+        assert_eq!(read("in", 4).unwrap(), b"four");
+        assert_eq!(read("file", 3).unwrap_err().to_string(), "it has more than 3 bytes");
+        assert_eq!(read("socket", 4).unwrap_err().to_string(), "it is no regular file");
+        assert_eq!(read("absent", 4).unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert!(read("out", 4).is_err());
     }
 
     #[test]

@@ -121,6 +121,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("node: a pod runs, logs, exec, describe", node::a_pod),
         ("node: exit codes, restarts, limits, volumes", node::lives),
         ("pods: users of their own", pod_fields::users),
+        ("pods: variables from a file, debugging with a target", pod_fields::env_files_and_debugging),
         ("pods: runtime classes, full host names, rules for restarts", pod_fields::classes_names_and_rules),
         ("node: an image that is not there", bad_input::images),
         ("node: an image that is private", bad_input::private_images),

@@ -72,6 +72,31 @@ spec:
     Ok(std::fs::remove_dir_all(host)?)
 }
 
+/// An init container leaves a variable in a file, and `kubectl debug --target` finds it in the process that got it.
+pub fn env_files_and_debugging(c: &Cluster, _: &mut Figures) -> Result<()> {
+    c.apply(&format!(
+        r#"
+apiVersion: v1
+kind: Pod
+metadata: {{name: told}}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes: [{{name: v, emptyDir: {{medium: Memory}}}}]
+  initContainers:
+  - {{name: tell, image: "{BUSYBOX}", command: [sh, -c, "echo \"WORD='sesame'\" > /v/env"], volumeMounts: [{{name: v, mountPath: /v}}]}}
+  containers:
+  - name: main
+    image: {BUSYBOX}
+    command: [sleep, "1000"]
+    env: [{{name: OPEN, valueFrom: {{fileKeyRef: {{volumeName: v, path: env, key: WORD}}}}}}]
+"#
+    ))?;
+    c.k("wait --for=condition=Ready pod/told --timeout=60s")?;
+    c.k(&format!("debug told -c look --target=main --profile=baseline --image={BUSYBOX} -- cat /proc/1/environ"))?;
+    c.wait("the target's variables are seen", PATIENCE, || Ok(c.k("logs told -c look")?.contains("OPEN=sesame")))?;
+    c.k("delete pod told --timeout=60s").map(drop)
+}
+
 /// RuntimeClasses, `setHostnameAsFQDN`, and a rule by which all containers start again.
 pub fn classes_names_and_rules(c: &Cluster, _: &mut Figures) -> Result<()> {
     for (name, handler) in [("plain", "runc"), ("boxed", "runsc")] {

@@ -28,12 +28,12 @@ pub fn mains(spec: &PodSpec) -> impl Iterator<Item = &Container> {
     spec.containers.iter().filter(|container| !is_ephemeral(container))
 }
 
-/// Puts ephemeral containers among the others.
+/// Puts ephemeral containers among the others. What only they have stays in `spec.ephemeralContainers`.
 pub fn gather(pod: &mut Pod) {
     let Some(spec) = &mut pod.spec else { return };
-    for ephemeral in spec.ephemeral_containers.take().into_iter().flatten() {
+    for ephemeral in spec.ephemeral_containers.iter().flatten() {
         // It has the fields of every container, and a few less.
-        let container = serde_json::to_value(&ephemeral).and_then(serde_json::from_value::<Container>);
+        let container = serde_json::to_value(ephemeral).and_then(serde_json::from_value::<Container>);
         match container {
             Ok(container) => {
                 spec.containers.push(Container { restart_policy: Some(EPHEMERAL.to_owned()), ..container });

@@ -182,7 +182,7 @@ fn feed(extremes: &mut Extremes) {
         resources::limits(&pod, container, 1 << 30);
         let image = ResolvedImage { id: String::new(), digest: String::new(), config: Default::default() };
         // Too long for any process, and found out before it is made.
-        assert!(environment(&pod, container, &World::default(), &facts).is_err());
+        assert!(environment(&pod, container, &World::default(), &Default::default(), &facts).is_err());
         let _ = container_spec(&pod, container, attempt, &image, &Default::default(), Default::default(), &facts);
         let field = container.env.as_ref().unwrap().last().unwrap().value_from.as_ref().unwrap();
         let _ = resource_field(&pod, Some(container), field.resource_field_ref.as_ref().unwrap(), &facts);

@@ -227,7 +227,8 @@ impl Worker {
         image: &ResolvedImage,
     ) -> Result<(), Unmade> {
         let facts = self.shared.facts(&self.addresses);
-        let env = environment(pod, container, &self.shared.world.read(), &facts)?;
+        let files = self.env_files(container).await?;
+        let env = environment(pod, container, &self.shared.world.read(), &files, &facts)?;
         for (source, names) in &env.skipped {
             self.tell_event(pod, None, Message::bad_env_names(names, source));
         }

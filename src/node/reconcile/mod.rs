@@ -5,6 +5,7 @@ mod carrying;
 mod devices;
 mod drivers;
 mod ending;
+mod env_files;
 mod execute;
 mod health;
 mod hooks;

@@ -69,6 +69,12 @@ fn shown(device: BoundDevice) -> Mount {
     }
 }
 
+/// The container that an ephemeral one looks into.
+fn target(pod: &Pod, container: &Container) -> Option<String> {
+    let ephemeral = pod.spec.as_ref()?.ephemeral_containers.as_ref()?.iter().find(|one| one.name == container.name)?;
+    ephemeral.target_container_name.clone().filter(|name| !name.is_empty())
+}
+
 /// One run of this container.
 ///
 /// # Errors
@@ -108,6 +114,7 @@ pub fn container_spec(
         mounts: bound.mounts.into_iter().map(mount).chain(bound.devices.into_iter().map(shown)).collect(),
         limits: resources::limits(pod, container, facts.memory),
         security: security(pod, container)?,
+        target: target(pod, container),
         tty: container.tty.unwrap_or(false),
         stdin: container.stdin.unwrap_or(false),
         stdin_once: container.stdin_once.unwrap_or(false),

@@ -1,6 +1,6 @@
 //! A container's environment: `envFrom`, `env`, service variables, in the kubelet's order.
 
-use super::{Facts, MOST, SpecError, expand, field, resource_field, service_links};
+use super::{EnvFiles, Facts, MOST, SpecError, expand, field, resource_field, service_links};
 use crate::world::World;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Container, EnvVarSource, Pod};
@@ -48,8 +48,14 @@ fn valid(name: &str) -> bool {
 /// The environment of this container.
 ///
 /// # Errors
-/// A ConfigMap, Secret or key that is named and not optional is absent; a field that is not supported.
-pub fn environment(pod: &Pod, container: &Container, world: &World, facts: &Facts) -> Result<Environment, SpecError> {
+/// A ConfigMap, Secret, file or key that is named and not optional is absent; a field that is not supported.
+pub fn environment(
+    pod: &Pod,
+    container: &Container,
+    world: &World,
+    files: &EnvFiles,
+    facts: &Facts,
+) -> Result<Environment, SpecError> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let links = service_links(pod, world.services());
     let mut linked: HashMap<&str, &str> = HashMap::new();
@@ -87,6 +93,7 @@ pub fn environment(pod: &Pod, container: &Container, world: &World, facts: &Fact
                 room = room.saturating_sub(value.len());
                 Some(value)
             }
+            (_, Some(EnvVarSource { file_key_ref: Some(selector), .. })) => files.value(selector)?,
             (_, Some(source)) => from(pod, container, source, world, facts)?,
             _ => Some(String::new()),
         };

@@ -1,7 +1,7 @@
 //! Environment, service variables, downward API.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-use super::{Environment, Facts, SpecError, environment, field, resource_field};
+use super::{EnvFiles, Environment, Facts, SpecError, environment, field, resource_field};
 use crate::world::World;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
@@ -53,7 +53,8 @@ fn pod(container: Value, more: Value) -> Pod {
 
 fn make(container: Value, more: Value) -> Result<Environment, SpecError> {
     let pod = pod(container, more);
-    environment(&pod, &pod.spec.as_ref().unwrap().containers[0], &world(), &facts())
+    let files = EnvFiles { texts: [(("work".to_owned(), "env".to_owned()), "A='1'\nEMPTY=''".to_owned())].into() };
+    environment(&pod, &pod.spec.as_ref().unwrap().containers[0], &world(), &files, &facts())
 }
 
 #[test]
@@ -173,5 +174,23 @@ fn fields_and_resources_are_text() {
         let selector =
             serde_json::from_value(json!({"containerName": "c", "resource": resource, "divisor": divisor})).unwrap();
         assert_eq!(resource_field(&pod, None, &selector, &facts()).unwrap(), expected, "{resource} {divisor}");
+    }
+}
+
+#[test]
+fn variables_come_from_files_unless_optional_and_absent() {
+    let value = |path: &str, key: &str, optional: bool| {
+        let selector = json!({"volumeName": "work", "path": path, "key": key, "optional": optional});
+        let env = json!([{"name": "X", "valueFrom": {"fileKeyRef": selector}}, {"name": "Y", "value": "<$(X)>"}]);
+        make(json!({"name": "c", "env": env}), json!({})).map(|env| env.get("Y").unwrap().to_owned())
+    };
+    assert_eq!(value("env", "A", false).unwrap(), "<1>");
+    for (path, key, why) in [
+        ("other", "A", "not found"),
+        ("env", "B", "environment variable key \"B\" not found"),
+        ("env", "EMPTY", "environment variable key \"EMPTY\" not found"),
+    ] {
+        assert_eq!(value(path, key, true).unwrap(), "<$(X)>");
+        assert_eq!(value(path, key, false).unwrap_err().0, format!("file {path:?} of volume \"work\": {why}"));
     }
 }

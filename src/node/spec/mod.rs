@@ -5,6 +5,7 @@ mod container;
 mod dns;
 mod downward;
 mod env;
+mod env_file;
 mod expand;
 mod handler;
 mod host_dns;
@@ -18,6 +19,7 @@ pub use container::{Bound, BoundDevice, BoundMount, container_spec, image_refere
 pub use dns::{Resolver, resolv_conf};
 pub use downward::{Facts, field, resource_field};
 pub use env::{Environment, environment};
+pub use env_file::EnvFiles;
 pub use expand::{MOST, expand};
 pub use handler::check_handler;
 pub use host_dns::{choose, servers};

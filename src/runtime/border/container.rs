@@ -159,6 +159,9 @@ pub struct ContainerSpec {
     pub limits: Limits,
     /// User and privileges.
     pub security: Security,
+    /// `targetContainerName`: it runs among the processes of this container of its pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
     /// `tty`: give it a terminal.
     pub tty: bool,
     /// `stdin`: keep its standard input open for attach.

@@ -91,6 +91,30 @@ const MASKED: [&str; 12] = [
 
 const READ_ONLY: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
+/// Among whose processes a container runs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum PidNamespace {
+    /// Its own alone.
+    Own,
+    /// All of the host.
+    Host,
+    /// Those of the namespace at this path.
+    Joined(PathBuf),
+}
+
+impl PidNamespace {
+    /// As the pod in this directory has it for all its containers.
+    pub(crate) fn of(pod: &PodSpec, directory: &Path) -> Self {
+        if pod.host_pid {
+            Self::Host
+        } else if pod.share_pid {
+            Self::Joined(directory.join(crate::supervisor::pid_handle()))
+        } else {
+            Self::Own
+        }
+    }
+}
+
 /// What the specification is made of.
 #[derive(Debug, Clone)]
 pub(crate) struct Inputs<'a> {
@@ -104,6 +128,8 @@ pub(crate) struct Inputs<'a> {
     pub user: &'a User,
     /// The pod's directory.
     pub directory: &'a Path,
+    /// Its pid namespace.
+    pub pids: &'a PidNamespace,
     /// The termination message file on the host.
     pub message: &'a Path,
     /// Its cgroup.
@@ -270,11 +296,10 @@ pub(crate) fn plan(inputs: &Inputs<'_>) -> Result<Value, RuntimeError> {
 fn namespaces(inputs: &Inputs<'_>) -> Value {
     // Net, ipc and uts are the supervisor's own.
     let mut namespaces = vec![json!({ "type": "mount" })];
-    if inputs.pod.share_pid && !inputs.pod.host_pid {
-        let handle = inputs.directory.join(crate::supervisor::pid_handle());
-        namespaces.push(json!({ "type": "pid", "path": handle }));
-    } else if !inputs.pod.host_pid {
-        namespaces.push(json!({ "type": "pid" }));
+    match inputs.pids {
+        PidNamespace::Own => namespaces.push(json!({ "type": "pid" })),
+        PidNamespace::Joined(path) => namespaces.push(json!({ "type": "pid", "path": path })),
+        PidNamespace::Host => {}
     }
     if inputs.unified && !inputs.container.security.privileged {
         namespaces.push(json!({ "type": "cgroup" }));
@@ -370,7 +395,7 @@ fn mounts(inputs: &Inputs<'_>) -> Vec<Value> {
 /// The container's own groups at `/sys/fs/cgroup`.
 fn cgroup_mounts(inputs: &Inputs<'_>, mode: &str) -> Vec<Value> {
     let target = Path::new("/sys/fs/cgroup");
-    let shared = inputs.pod.share_pid && !inputs.pod.host_pid;
+    let shared = matches!(inputs.pids, PidNamespace::Joined(_));
     if inputs.unified && inputs.container.security.privileged {
         // It is in the host's cgroup namespace, where a new mount would take the host's own one its options (nsdelegate).
         return vec![bind(target, target, false)];

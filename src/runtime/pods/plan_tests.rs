@@ -31,6 +31,7 @@ fn planned_on(
         image: &image,
         user: &user(),
         directory: Path::new("/pods/u"),
+        pids: &PidNamespace::of(&pod, Path::new("/pods/u")),
         message: Path::new("/pods/u/containers/c/termination-message"),
         cgroup: "/raftsman/podu/c",
         unified,

@@ -1,16 +1,17 @@
 //! Starting a container, and forgetting one.
 
-use crate::border::{ContainerSpec, Mount, MountPropagation, MountSource, ResolvedImage, RuntimeError};
+use crate::border::{ContainerSpec, Mount, MountPropagation, MountSource, PodSpec, ResolvedImage, RuntimeError};
 use crate::images::{blocking, disk};
 use crate::pods::client::{self, Refused};
 use crate::pods::config::is_plain;
 use crate::pods::local::Inner;
-use crate::pods::plan::{self, Inputs};
+use crate::pods::plan::{self, Inputs, PidNamespace};
 use crate::pods::status::{self, CONTAINER_FILE, ContainerRecord, Found, PodRecord};
 use crate::pods::users::{self, Accounts};
 use crate::pods::{app_armor, ids, log_place, pipes, seccomp, staging};
 use crate::supervisor::protocol::{MESSAGE_FILE, Reply, Request, STATE_FILE, StartContainer};
 use crate::supervisor::{log_older, record};
+use crate::sys;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
@@ -114,12 +115,14 @@ fn describe(
     let cgroup = format!("{}/{id}", inner.config.pod_group(&pod.uid));
     let message = directory.join(MESSAGE_FILE);
     let devices = if spec.security.privileged { devices(Path::new("/dev"), pod.own_users) } else { Vec::new() };
+    let pids = pid_namespace(inner, pod, spec)?;
     let mut config = plan::plan(&Inputs {
         pod,
         container: spec,
         image: &image.config,
         user: &user,
         directory: &paths.directory,
+        pids: &pids,
         message: &message,
         cgroup: &cgroup,
         unified: inner.hierarchies.unified(),
@@ -163,11 +166,27 @@ fn describe(
         stdin: spec.stdin,
         stdin_once: spec.stdin_once,
         oom_score_adj: spec.limits.oom_score_adj,
-        kill_rest: pod.share_pid || pod.host_pid,
+        kill_rest: pids != PidNamespace::Own,
         message_from_log: spec.termination_message_from_log,
         shared: spec.mounts.iter().filter_map(shared).collect(),
         staged,
     })
+}
+
+/// That of the container's target, where each container of the pod has one of its own.
+fn pid_namespace(inner: &Inner, pod: &PodSpec, spec: &ContainerSpec) -> Result<PidNamespace, RuntimeError> {
+    let paths = inner.config.pod(&pod.uid);
+    let usual = PidNamespace::of(pod, &paths.directory);
+    let (PidNamespace::Own, Some(target)) = (&usual, &spec.target) else { return Ok(usual) };
+    let runs = status::containers(&paths).into_iter().filter(|run| run.record.spec.name == *target && run.is_running());
+    let mut processes = runs.filter_map(|run| run.state?.process);
+    match processes.find(|process| sys::start_time(process.pid) == Some(process.start_time)) {
+        Some(process) => Ok(PidNamespace::Joined(format!("/proc/{}/ns/pid", process.pid).into())),
+        None => {
+            let about = about(&spec.name, &pod.uid);
+            Err(RuntimeError::Transient(format!("{about}: its target, container \"{target}\", does not run")))
+        }
+    }
 }
 
 /// The place of the host that a mount shares.

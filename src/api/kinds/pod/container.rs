@@ -131,7 +131,7 @@ fn validate(
         &container.image_pull_policy,
         &["Always", "Never", "IfNotPresent"],
     ));
-    causes.extend(env::validate(container, path));
+    causes.extend(env::validate(container, path, spec));
     causes.extend(volume::mounts(container, path, volumes));
     causes.extend(probe::validate_all(container, path, spec.termination_grace_period_seconds));
     causes.extend(restart::validate(container, path));

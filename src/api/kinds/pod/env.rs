@@ -3,8 +3,11 @@
 use super::spec::text;
 use crate::cause::invalid_each;
 use crate::format;
+use crate::kinds::volume::no_parent;
 use crate::status::Cause;
-use k8s_openapi::api::core::v1::{Container, EnvVar, EnvVarSource, ObjectFieldSelector, ResourceFieldSelector};
+use k8s_openapi::api::core::v1::{
+    Container, EnvVar, EnvVarSource, FileKeySelector, ObjectFieldSelector, PodSpec, ResourceFieldSelector,
+};
 
 const FIELDS: &[&str] = &[
     "metadata.name",
@@ -28,7 +31,7 @@ const RESOURCES: &[&str] = &[
 const CPUS: &[&str] = &["1m", "1"];
 const BYTES: &[&str] = &["1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"];
 
-pub fn validate(container: &Container, path: &str) -> Vec<Cause> {
+pub fn validate(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, variable) in container.env.iter().flatten().enumerate() {
         let at = format!("{path}.env[{index}]");
@@ -38,6 +41,9 @@ pub fn validate(container: &Container, path: &str) -> Vec<Cause> {
             causes.extend(invalid_each(&format!("{at}.name"), &variable.name, format::env_name(&variable.name)));
         }
         causes.extend(value_from(variable, &format!("{at}.valueFrom")));
+        if let Some(file) = variable.value_from.as_ref().and_then(|source| source.file_key_ref.as_ref()) {
+            causes.extend(file_key_ref(file, &format!("{at}.valueFrom.fileKeyRef"), spec));
+        }
     }
     for (index, source) in container.env_from.iter().flatten().enumerate() {
         let at = format!("{path}.envFrom[{index}]");
@@ -85,6 +91,31 @@ fn value_from(variable: &EnvVar, path: &str) -> Vec<Cause> {
         causes.push(Cause::invalid(path, "", "may not be specified when `value` is not empty"));
     } else if count > 1 {
         causes.push(Cause::invalid(path, "", "may not have more than one field specified at a time"));
+    }
+    causes
+}
+
+fn file_key_ref(file: &FileKeySelector, path: &str, spec: &PodSpec) -> Vec<Cause> {
+    let (key, volume, place) = (format!("{path}.key"), format!("{path}.volumeName"), format!("{path}.path"));
+    let mut causes = Vec::new();
+    if file.key.is_empty() {
+        causes.push(Cause::required(key, ""));
+    } else {
+        causes.extend(invalid_each(&key, &file.key, format::env_name(&file.key)));
+    }
+    let name = file.volume_name.as_str();
+    match spec.volumes.iter().flatten().find(|volume| volume.name == name) {
+        _ if name.is_empty() => causes.push(Cause::required(volume, "")),
+        None => causes.push(Cause::not_found(volume, name)),
+        Some(found) if found.empty_dir.is_none() => {
+            causes.push(Cause::invalid(volume, name, "referenced volume must be of type emptyDir"));
+        }
+        Some(_) => {}
+    }
+    if file.path.is_empty() {
+        causes.push(Cause::required(place, ""));
+    } else {
+        causes.extend(no_parent(&file.path, &place));
     }
     causes
 }

@@ -370,6 +370,20 @@ fn pods_are_graceful_only_on_a_node() {
 }
 
 #[test]
+fn variables_come_from_files_of_empty_dirs_alone() {
+    let wrong = |volume: &str, path: &str, key: &str| -> Vec<String> {
+        let mut pod = yaml(POD);
+        let file = json!({"volumeName": volume, "path": path, "key": key});
+        pod["spec"]["containers"][0]["env"] = json!([{"name": "A", "valueFrom": {"fileKeyRef": file}}]);
+        let causes = create(&pod).err().unwrap_or_default();
+        causes.iter().map(|cause| cause.field.replace("spec.containers[0].env[0].valueFrom.fileKeyRef.", "")).collect()
+    };
+    assert_eq!(wrong("empty", "a/env", "A"), [""; 0]);
+    assert_eq!(wrong("config", "../env", "A=B"), ["key", "volumeName", "path"]);
+    assert_eq!(wrong("absent", "env", "A"), ["volumeName"]);
+}
+
+#[test]
 fn ephemeral_containers_come_later_and_stay() {
     let look = json!([{"name": "look", "image": "busybox", "targetContainerName": "c"}]);
     let mut early = yaml(POD);

@@ -91,6 +91,28 @@ async fn root_inside_is_nobody_outside_and_files_have_their_owners() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_container_with_a_target_runs_among_its_processes() {
+    for pod in [pod("a"), own("a")] {
+        let machine = Machine::new().await;
+        let pods = machine.agent().await;
+        pods.create_pod(&pod).await.unwrap();
+        let look = |name, script| ContainerSpec { target: Some("main".to_owned()), ..machine.shell(name, script) };
+        let early = pods.start_container("a", &look("first", "true")).await.unwrap_err().to_string();
+        assert!(early.contains("its target, container \"main\", does not run"), "{early}");
+
+        pods.start_container("a", &machine.shell("main", "sleep 1001; :")).await.unwrap();
+        let seen = once(&pods, &look("first", "cat /proc/1/cmdline")).await;
+        assert!(seen.contains("sleep 1001"), "{seen}");
+
+        pods.start_container("a", &look("second", "sleep 1002 & sleep 1003")).await.unwrap();
+        let namespace = "busybox readlink /proc/self/ns/pid";
+        assert_eq!(run(&pods, "a", "second", namespace).await, run(&pods, "a", "main", namespace).await);
+        pods.stop_container("a", "main", Duration::ZERO).await.unwrap();
+        assert_eq!(exit(&pods, "a", "second").await.code, 137, "it ends with its target");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pod_keeps_its_user_namespace_whatever_becomes_of_agent_and_supervisor() {
     let machine = Machine::new().await;
     let pods = machine.agent().await;
