@@ -91,12 +91,18 @@ fn bound(plan: &mut Plan, object: &Object, claim: &PersistentVolumeClaim, held: 
         return plan.push(Action::patch(held, json!({ "spec": { "capacity": { "storage": larger } } })));
     }
     let old = claim.status.clone().unwrap_or_default();
+    let was_bound = old.phase.as_deref() == Some("Bound");
     // Of a volume that grows, its node says when there is room. A directory always has it.
-    let settled = old.phase.as_deref() == Some("Bound") && !provision::is_directory(volume);
+    let settled = was_bound && !provision::is_directory(volume);
     let new = PersistentVolumeClaimStatus {
         phase: Some("Bound".to_owned()),
         access_modes: spec.access_modes,
         capacity: if settled { old.capacity } else { spec.capacity },
+        // Later changes are told by the driver's resizer, which carries them out.
+        current_volume_attributes_class_name: match was_bound {
+            true => old.current_volume_attributes_class_name,
+            false => spec.volume_attributes_class_name,
+        },
         ..old
     };
     set_status(plan, object, claim, &new);

@@ -69,6 +69,8 @@ fn fitting(
             && spec.access_modes.iter().flatten().all(|mode| modes.contains(mode))
             && held.volume_mode.as_deref().unwrap_or("Filesystem")
                 == spec.volume_mode.as_deref().unwrap_or("Filesystem")
+            && held.volume_attributes_class_name.as_deref().unwrap_or_default()
+                == spec.volume_attributes_class_name.as_deref().unwrap_or_default()
             && selector.as_ref().is_none_or(|selector| selector::matches(selector, object))
     };
     let sized = view.by_index(VOLUME_CLASS, class).filter_map(|object| {

@@ -167,3 +167,21 @@ fn a_binding_that_was_left_half_done_is_finished() {
     let free = if taken == "one" { "two" } else { "one" };
     assert_eq!(phase(&cluster, &on(free)), "Available");
 }
+
+#[test]
+fn a_claim_takes_a_volume_of_its_attributes_and_leaves_their_changes_to_the_resizer() {
+    let mut cluster = Cluster::default();
+    let with = |mut object: Value, class: &str| {
+        set(&mut object, "spec.volumeAttributesClassName", class);
+        object
+    };
+    cluster.put(volume("plain", "1Gi", "Retain"));
+    cluster.put(with(volume("gold", "2Gi", "Retain"), "gold"));
+    cluster.put(with(claim("data", Some("slow"), "1Gi"), "gold"));
+    cluster.settle(&[&Volumes]);
+    assert_eq!(cluster.json(&at("data")).text("spec.volumeName"), "gold");
+    let changed = with(cluster.json(&on("gold")), "silver");
+    cluster.put(changed);
+    cluster.settle(&[&Volumes]);
+    assert_eq!(cluster.json(&at("data")).text("status.currentVolumeAttributesClassName"), "gold");
+}
