@@ -3,6 +3,7 @@
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kind::KindInfo;
+use crate::registry;
 use crate::status::Cause;
 use crate::value::At;
 use serde_json::Value;
@@ -50,8 +51,12 @@ pub fn validate(object: &Value, info: &KindInfo) -> Vec<Cause> {
     causes.extend(labels(object.at("metadata.labels"), "metadata.labels"));
     causes.extend(annotations(object.at("metadata.annotations"), "metadata.annotations"));
     causes.extend(owners(object));
-    for finalizer in object.list("metadata.finalizers").iter().filter_map(Value::as_str) {
-        causes.extend(self::finalizer(finalizer, "metadata.finalizers"));
+    for name in object.list("metadata.finalizers").iter().filter_map(Value::as_str) {
+        // Only built-in kinds ask for a domain: many operators have finalizers like `finalizer.example.org`.
+        causes.extend(match registry::by_resource(info.group, info.version, info.plural) {
+            Some(_) => finalizer(name, "metadata.finalizers"),
+            None => invalid_each("metadata.finalizers", name, format::qualified_name(name)),
+        });
     }
     causes
 }

@@ -50,6 +50,28 @@ impl CustomKind {
             copy(object, old, &format!("metadata.{field}"));
         }
     }
+
+    /// What schema and rules say of the parts of an object that are new.
+    fn faults(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
+        let mut causes = limits::new_faults(&self.schema, object, old);
+        if causes.is_empty() {
+            causes = rules::judge(&self.schema, object, old, false);
+        }
+        if self.info.has(Subresource::Scale)
+            && let Some(count) = object.int(&self.scale[0])
+            && !(0..=i64::from(i32::MAX)).contains(&count)
+            && old.is_none_or(|old| old.int(&self.scale[0]) != Some(count))
+        {
+            let why = "should be a non-negative integer";
+            causes.push(Cause::invalid(self.scale[0].as_str(), count, why));
+        }
+        causes
+    }
+}
+
+/// All of an object but its metadata.
+fn content(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten().filter(|(field, _)| *field != "metadata")
 }
 
 impl Strategy for CustomKind {
@@ -161,18 +183,24 @@ impl Strategy for CustomKind {
     }
 
     fn validate(&self, object: &Value) -> Vec<Cause> {
-        let mut causes = limits::faults(&self.schema, object, "");
+        let mut causes = self.faults(object, None);
         if causes.is_empty() {
-            causes = rules::judge(&self.schema, object, None, false);
-        }
-        if self.info.has(Subresource::Scale)
-            && let Some(count) = object.int(&self.scale[0])
-            && !(0..=i64::from(i32::MAX)).contains(&count)
-        {
-            let why = "should be a non-negative integer";
-            causes.push(Cause::invalid(self.scale[0].as_str(), count, why));
+            // Those that do without an old value.
+            causes = rules::judge(&self.schema, object, None, true);
         }
         causes
+    }
+
+    fn validate_change(&self, object: &Value, old: &Value, part: Option<Subresource>) -> (Vec<Cause>, Vec<Cause>) {
+        // Whatever its schema has become, an object can lose its finalizers.
+        let same = content(object).eq(content(old));
+        let own = if same { Vec::new() } else { self.faults(object, Some(old)) };
+        (own, self.validate_update(object, old, part))
+    }
+
+    fn tolerated(&self, _: &Value) -> Vec<Cause> {
+        // A rule has the same words for every wrong value, so a cause does not tell whether it is an old one.
+        Vec::new()
     }
 
     fn validate_update(&self, object: &Value, old: &Value, _: Option<Subresource>) -> Vec<Cause> {

@@ -1,5 +1,6 @@
 //! What a schema asks of values beyond their type, in the words of Kubernetes' own validation.
 
+use super::earlier::Earlier;
 use super::{Structural, Type};
 use crate::quantity::Quantity;
 use crate::status::Cause;
@@ -85,12 +86,19 @@ fn below(path: &str, name: &str) -> String {
 /// What is wrong with a value and all within it.
 pub fn faults(schema: &Structural, value: &Value, path: &str) -> Vec<Cause> {
     let mut found = Vec::new();
-    judge(schema, value, path, &mut found);
+    judge(schema, value, None, path, &mut found);
     found
 }
 
-fn judge(schema: &Structural, value: &Value, path: &str, found: &mut Vec<Cause>) {
-    if found.len() >= TOLD_MOST || value.is_null() && schema.nullable {
+/// What is wrong with the parts of an object that are not as they were: a schema may have become stricter since (ratcheting).
+pub(super) fn new_faults(schema: &Structural, object: &Value, old: Option<&Value>) -> Vec<Cause> {
+    let mut found = Vec::new();
+    judge(schema, object, old, "", &mut found);
+    found
+}
+
+fn judge(schema: &Structural, value: &Value, old: Option<&Value>, path: &str, found: &mut Vec<Cause>) {
+    if found.len() >= TOLD_MOST || old == Some(value) || value.is_null() && schema.nullable {
         return;
     }
     if !fits(schema.kind, value) {
@@ -116,9 +124,10 @@ fn judge(schema: &Structural, value: &Value, path: &str, found: &mut Vec<Cause>)
             {
                 found.push(Cause::duplicate(format!("{path}[{again}]"), items.get(again).cloned().unwrap_or_default()));
             }
+            let earlier = Earlier::of(schema, old);
             for (at, item) in items.iter().enumerate() {
                 if let Some(schema) = &schema.items {
-                    judge(schema, item, &format!("{path}[{at}]"), found);
+                    judge(schema, item, earlier.item(item), &format!("{path}[{at}]"), found);
                 }
             }
             keys_are_unique(schema, items, path, found);
@@ -132,7 +141,7 @@ fn judge(schema: &Structural, value: &Value, path: &str, found: &mut Vec<Cause>)
                 if schema.embedded_field(name).is_none()
                     && let Some(schema) = schema.fields.get(name).or(schema.entries.as_deref())
                 {
-                    judge(schema, inner, &below(path, name), found);
+                    judge(schema, inner, old.and_then(|old| old.get(name)), &below(path, name), found);
                 }
             }
         }
@@ -146,7 +155,7 @@ fn alternatives(limits: &Limits, value: &Value, path: &str, found: &mut Vec<Caus
     let holds = |schema: &&Structural| faults(schema, value, path).is_empty();
     let refuse = |words: &str| Cause::invalid(path, "", format!("{path:?} must {words}"));
     for schema in &limits.all {
-        judge(schema, value, path, found);
+        judge(schema, value, None, path, found);
     }
     if !limits.any.is_empty() && !limits.any.iter().any(|schema| holds(&schema)) {
         found.push(refuse("validate at least one schema (anyOf)"));

@@ -2,6 +2,7 @@
 
 mod column;
 mod definition;
+mod earlier;
 mod fill;
 mod kind;
 mod limits;

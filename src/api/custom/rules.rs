@@ -1,5 +1,6 @@
 //! Validation rules that a schema has in CEL (`x-kubernetes-validations`).
 
+use super::earlier::Earlier;
 use super::{Structural, Type};
 use crate::cel::{self, Budget, Environment, Expression, Fault, Inputs, Items, Kind};
 use crate::schema::ListKind;
@@ -82,7 +83,14 @@ impl Rule {
                     None => self.message.clone(),
                 }
             }
-            Err(fault @ (Fault::TooCostly | Fault::OutOfBudget)) => fault.to_string(),
+            Err(fault @ Fault::OutOfBudget) => fault.to_string(),
+            Err(fault @ Fault::TooCostly) => {
+                *budget = Budget::new(0);
+                let rule = self.text.trim();
+                format!(
+                    "'{fault}': no further validation rules will be run due to call cost exceeds limit for rule: {rule}"
+                )
+            }
             Err(fault) => format!("{fault} evaluating rule: {}", self.text.trim()),
         };
         let path = match self.field.as_str() {
@@ -101,7 +109,8 @@ impl Rule {
     }
 }
 
-/// What rules say of a value and all within it. With an old value only those are judged that are about changes.
+/// What rules say of a value and all within it: with `changes` those that use `oldSelf`, else the others, which pass over what is as
+/// it was.
 pub fn judge(schema: &Structural, value: &Value, old: Option<&Value>, changes: bool) -> Vec<Cause> {
     let (mut found, mut budget) = (Vec::new(), Budget::for_request());
     walk(schema, value, old, changes, "", &mut budget, &mut found);
@@ -117,11 +126,11 @@ fn walk(
     budget: &mut Budget,
     found: &mut Vec<Cause>,
 ) {
-    if budget.left() == 0 || !schema.has_rules {
+    if !schema.has_rules || !changes && old == Some(value) {
         return;
     }
     for rule in schema.rules() {
-        if rule.is_about_changes() == changes && (old.is_some() || !changes || rule.optional_old) {
+        if budget.left() > 0 && rule.is_about_changes() == changes && (old.is_some() || !changes || rule.optional_old) {
             found.extend(rule.judge(schema, value, old, path, budget));
         }
     }
@@ -131,27 +140,24 @@ fn walk(
                 if schema.embedded_field(name).is_none()
                     && let Some(field) = schema.fields.get(name).or(schema.entries.as_deref())
                 {
-                    let below = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+                    let below = match path {
+                        _ if !schema.fields.contains_key(name) => format!("{path}[{name}]"),
+                        "" => name.clone(),
+                        _ => format!("{path}.{name}"),
+                    };
                     walk(field, inner, old.and_then(|old| old.get(name)), changes, &below, budget, found);
                 }
             }
         }
         Value::Array(items) => {
             let Some(of) = &schema.items else { return };
+            let earlier = Earlier::of(schema, old);
             for (at, item) in items.iter().enumerate() {
-                let before = old.and_then(|old| earlier(schema, item, old));
-                walk(of, item, before, changes, &format!("{path}[{at}]"), budget, found);
+                walk(of, item, earlier.item(item), changes, &format!("{path}[{at}]"), budget, found);
             }
         }
         _ => {}
     }
-}
-
-/// What an item was before: only items that have keys can be told.
-fn earlier<'a>(schema: &Structural, item: &Value, old: &'a Value) -> Option<&'a Value> {
-    let same = |before: &&Value| schema.keys.iter().all(|key| before.get(*key) == item.get(*key));
-    let old = old.as_array().filter(|_| matches!(schema.list, ListKind::Map(_)))?;
-    old.iter().find(same)
 }
 
 /// The fields of every whole object that rules may use.

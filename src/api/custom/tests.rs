@@ -230,3 +230,64 @@ fn rules_judge_objects_and_their_changes() {
         [r#"spec.mode: Invalid value: "object": mode stays soft"#]
     );
 }
+
+/// The fields for which a spec is refused by a schema with these properties; `old`: as a change of that one.
+fn refused(properties: &Value, spec: Value, old: Option<&Value>) -> Vec<String> {
+    let mut definition = definition();
+    definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"] =
+        json!({ "type": "object", "properties": properties });
+    let (kind, new) = (&kinds_of(&definition, 10)[0], object(spec));
+    let causes = match old.cloned().map(object) {
+        None => kind.validate(&new),
+        Some(old) => {
+            let ((mut own, changed), tolerated) = (kind.validate_change(&new, &old, None), kind.tolerated(&old));
+            own.retain(|cause| !tolerated.contains(cause));
+            [own, changed].concat()
+        }
+    };
+    causes.into_iter().map(|cause| cause.field).collect()
+}
+
+#[test]
+fn a_stricter_schema_spares_only_what_stays_as_it_was() {
+    let small = json!({ "type": "integer", "x-kubernetes-validations": [{ "rule": "self < 10" }] });
+    let bounded = json!({ "type": "integer", "maximum": 9 });
+    let properties = json!({
+        "ruled": small, "bounded": bounded, "other": { "type": "integer" },
+        "entries": { "type": "object", "additionalProperties": small },
+        "atomic": { "type": "array", "items": bounded },
+        "keyed": {
+            "type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"],
+            "items": { "type": "object", "properties": { "name": { "type": "string" }, "size": bounded } },
+        },
+    });
+    let item = json!({ "name": "a", "size": 10 });
+    let old = json!({ "ruled": 10, "bounded": 10, "entries": { "a": 10 }, "atomic": [10], "keyed": [item] });
+    let changed = |field: &str, value: Value| {
+        let mut new = old.clone();
+        new[field] = value;
+        refused(&properties, new, Some(&old))
+    };
+    assert_eq!(changed("other", json!(1)), [""; 0]);
+    assert_eq!(changed("keyed", json!([{ "name": "first" }, item])), [""; 0], "an item is told by its key");
+    assert_eq!(changed("ruled", json!(5000)), ["spec.ruled"], "neither its old fault nor another one spares it");
+    assert_eq!(changed("entries", json!({ "a": 10, "b": 10 })), ["spec.entries[b]"]);
+    assert_eq!(changed("atomic", json!([10, 1])), ["spec.atomic[0]"]);
+}
+
+#[test]
+fn a_rule_that_does_without_an_old_value_judges_new_objects() {
+    let rule = json!({ "rule": "oldSelf.hasValue() || self == 0", "optionalOldSelf": true });
+    let properties = json!({ "step": { "type": "integer", "x-kubernetes-validations": [rule] } });
+    assert_eq!(refused(&properties, json!({ "step": 1 }), None), ["spec.step"]);
+    assert_eq!(refused(&properties, json!({ "step": 1 }), Some(&json!({ "step": 0 }))), [""; 0]);
+}
+
+#[test]
+fn finalizers_of_custom_objects_need_no_domain() {
+    let held = |name: &str| json!({ "metadata": { "name": "a", "namespace": "x", "finalizers": [name] } });
+    let (custom, built_in) = (&kinds()[0], crate::registry::by_resource("", "v1", "configmaps").unwrap());
+    let wrong = |name: &str, kind: &Arc<dyn Strategy>| crate::metadata::validate(&held(name), kind.info()).len();
+    assert_eq!([wrong("finalizer.example.org", custom), wrong("finalizer.example.org", built_in)], [0, 1]);
+    assert_ne!(wrong("no name", custom), 0);
+}

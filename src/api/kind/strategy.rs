@@ -98,6 +98,11 @@ pub trait Strategy: Send + Sync + 'static {
         (self.validate(object), self.validate_update(object, old, part))
     }
 
+    /// Causes for which a change of `old` is not refused: it was taken before the rules became stricter.
+    fn tolerated(&self, old: &Value) -> Vec<Cause> {
+        self.validate(old)
+    }
+
     /// What is valid and yet not what the user may expect: told with the answer to a write.
     fn warnings(&self, object: &Value) -> Vec<String>;
 

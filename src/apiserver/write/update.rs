@@ -160,7 +160,7 @@ impl Api {
         if !causes.is_empty() {
             // Rules become stricter: what was taken before them must still report its status, and end.
             let mut before = metadata::validate(old, info);
-            before.extend(target.kind.validate(old));
+            before.extend(target.kind.tolerated(old));
             causes.retain(|cause| !before.contains(cause));
         }
         if !changed.is_empty() {
@@ -173,10 +173,12 @@ impl Api {
         if !causes.is_empty() {
             return Err(Status::invalid(info.group, info.kind, &target.name, causes).into());
         }
-        if managed_fields::is_unchanged(&object, old) {
+        let unchanged = managed_fields::is_unchanged(&object, old);
+        // Admission refuses also what would change nothing: who tries a write learns whether it is allowed.
+        let mut effects = self.validate(known, asking, Operation::Update, target, &mut object, Some(old))?;
+        if unchanged {
             return Ok(Plan::Settled(current.clone()));
         }
-        let mut effects = self.validate(known, asking, Operation::Update, target, &mut object, Some(old))?;
         if !deletion::is_finished(target, &object) {
             effects.extend(reserved);
         }

@@ -75,6 +75,22 @@ async fn a_policy_refuses_or_warns_as_it_is_bound() {
 }
 
 #[tokio::test]
+async fn a_policy_refuses_an_update_that_changes_nothing() {
+    let f = Fixture::new().await;
+    let stored = f.map("a", "7").await.0.unwrap();
+    let mut updates = constraints();
+    updates["resourceRules"][0]["operations"] = json!(["UPDATE"]);
+    let spec = json!({ "matchConstraints": updates, "validations": [{ "expression": "false" }] });
+    let named = |spec: Value| json!({ "metadata": { "name": "never" }, "spec": spec });
+    f.create(GROUP, "validatingadmissionpolicies", named(spec)).await.0.unwrap();
+    let binding = named(json!({ "policyName": "never", "validationActions": ["Deny"] }));
+    f.create(GROUP, "validatingadmissionpolicybindings", binding).await.0.unwrap();
+    let target = Target::named("", "v1", "configmaps", "default", "a").unwrap();
+    let refused = f.0.update(&f.1, &target, stored, &WriteOptions::default()).await.err().unwrap();
+    assert!(refused.message.contains("'never' denied request"), "{}", refused.message);
+}
+
+#[tokio::test]
 async fn a_policy_changes_objects() {
     let f = Fixture::new().await;
     let mutations = json!([
