@@ -74,6 +74,7 @@ pub fn waits(
         reason: Some(reason.to_owned()),
         message: Some(message.to_owned()),
         last_transition_time: Some(Time(now.time)),
+        observed_generation: pod.metadata.generation,
         ..PodCondition::default()
     };
     Some(status(object, json!({ "conditions": with(pod, condition), "nominatedNodeName": nominated })))

@@ -70,7 +70,9 @@ fn decisions_of_one_plan_count_each_other() {
 fn what_fits_nowhere_says_so_once_and_waits_for_what_helps() {
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "1"));
-    cluster.put(pod("big", "2"));
+    let mut big = pod("big", "2");
+    set(&mut big, "metadata.generation", 1);
+    cluster.put(big);
     let driver = SchedulerDriver::default();
     step(&mut cluster, &driver);
     let message = "0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: 1 Preemption is not \
@@ -79,6 +81,7 @@ fn what_fits_nowhere_says_so_once_and_waits_for_what_helps() {
     let condition = raftsman_api::meta::condition(&json, "PodScheduled").unwrap();
     let told = (condition.text("status"), condition.text("reason"), condition.text("message"));
     assert_eq!(told, ("False", "Unschedulable", message));
+    assert_eq!(condition.int("observedGeneration"), Some(1));
     let event = cluster.view().list(&objects::EVENTS, None).next().map(|event| cluster.json(&event.key)).unwrap();
     assert_eq!((event.text("reason"), event.text("message")), ("FailedScheduling", message));
     cluster.pass(5);

@@ -60,8 +60,12 @@ fn clash((address, protocol, number): &Port, (held, other, port): &Port) -> bool
 /// # Errors
 /// The first thing that is in the way, in the kubelet's order.
 pub fn admit(pod: &Pod, own: &Claim, others: &[&Claim], node: &Node) -> Result<(), Rejection> {
-    fits(own, others, node)?;
     let spec = pod.spec.as_ref();
+    if spec.and_then(|spec| spec.os.as_ref()).is_some_and(|os| os.name != "linux") {
+        let message = "Failed to admit pod as the OS field doesn't match node OS".to_owned();
+        return Err(Rejection { reason: "PodOSNotSupported".to_owned(), message });
+    }
+    fits(own, others, node)?;
     let (selector, affinity) =
         (spec.and_then(|spec| spec.node_selector.as_ref()), spec.and_then(|spec| spec.affinity.as_ref()));
     let (name, none) = (node.metadata.name.as_deref().unwrap_or_default(), BTreeMap::new());

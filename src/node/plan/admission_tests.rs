@@ -77,3 +77,10 @@ fn labels_of_the_node_are_looked_at() {
         "NodeAffinity: Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector"
     );
 }
+
+#[test]
+fn a_pod_for_another_system_is_not_taken() {
+    let of = |name: &str| json!({"os": {"name": name}, "containers": [{"name": "c", "image": "a"}]});
+    assert_eq!(answer(&[of("linux")]), "taken");
+    assert!(answer(&[of("windows")]).starts_with("PodOSNotSupported: "));
+}

@@ -26,7 +26,7 @@ fn running<'a>(input: &Input<'a>, name: &str) -> Option<&'a ContainerStatus> {
 }
 
 fn change(input: &Input<'_>, kind: Kind, container: &Container) -> Change {
-    let Some(run) = running(input, &container.name).filter(|_| matches!(kind, Kind::Main | Kind::Sidecar)) else {
+    let Some(run) = running(input, &container.name).filter(|_| kind != Kind::Ephemeral) else {
         return Change::Done;
     };
     let (now, asked) = (&run.limits, resources::limits(input.pod, container, 0));
@@ -43,7 +43,8 @@ fn change(input: &Input<'_>, kind: Kind, container: &Container) -> Change {
     };
     match () {
         () if !processor && !memory => Change::Done,
-        () if processor && restarts("cpu") || memory && restarts("memory") => Change::Restart,
+        // An init container that is stopped has failed.
+        () if kind != Kind::Init && (processor && restarts("cpu") || memory && restarts("memory")) => Change::Restart,
         () => Change::Limits(Limits { oom_score_adj: now.oom_score_adj, pids: now.pids, ..asked }),
     }
 }

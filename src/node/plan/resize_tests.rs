@@ -68,6 +68,21 @@ fn limits_follow_without_a_restart() {
 }
 
 #[test]
+fn an_init_container_is_resized_while_it_runs() {
+    let as_init = |memory: &str| {
+        let mut pod = sized("1", memory, "NotRequired");
+        let spec = pod.spec.as_mut().unwrap();
+        spec.init_containers = Some(spec.containers.clone());
+        spec.containers[0].name = "later".to_owned();
+        pod
+    };
+    let (observed, memory) = (started(&as_init("32Mi")), prepared(&[]));
+    let actions = plan(&input(&as_init("64Mi"), Some(&observed), &memory, 1)).actions;
+    let [resize] = resizes(&actions)[..] else { panic!("{actions:?}") };
+    assert_eq!(resize.containers["c"].memory, Some(64 << 20));
+}
+
+#[test]
 fn a_container_begins_anew_where_its_policy_says_so() {
     let (old, new) = (sized("1", "64Mi", "RestartContainer"), sized("1", "32Mi", "RestartContainer"));
     let (observed, memory) = (started(&old), prepared(&[]));
