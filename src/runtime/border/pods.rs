@@ -67,7 +67,8 @@ pub trait Pods: Send + Sync + 'static {
     /// Runs a command in a running container. Ends with its exit code.
     async fn exec(&self, uid: &str, request: ExecRequest, io: AttachIo) -> Result<i32, RuntimeError>;
 
-    /// Connects to a running container's standard streams until it ends or `io` is closed.
+    /// Connects to a running container's standard streams until it ends or `io` is closed. Without a terminal or `stdin_once`, the
+    /// end of the input is that too.
     async fn attach(&self, uid: &str, name: &str, io: AttachIo) -> Result<(), RuntimeError>;
 
     /// A container's log as text, following it if asked. `attempt` absent: the newest run; `previous` in the options:

@@ -334,7 +334,7 @@ impl Server {
     }
 
     fn typed(&mut self, id: u64, buffer: &mut [u8]) {
-        let Some(Connection { role: Role::Attached(attachment), .. }) = self.connections.get_mut(&id) else {
+        let Some(Connection { role: Role::Attached(attachment), closed, .. }) = self.connections.get_mut(&id) else {
             return;
         };
         let Some(read) = attachment.read(buffer) else {
@@ -343,12 +343,14 @@ impl Server {
         let Some(container) = self.containers.get_mut(&attachment.container) else {
             return;
         };
-        let once = container.start.stdin_once && !container.start.tty;
+        let ends = read == 0 && !container.start.tty;
+        // The container waits for the next client's input, so this one would wait for ever.
+        *closed |= ends && !container.start.stdin_once;
         let Some(input) = &mut container.input else {
             return;
         };
         input.pending.extend_from_slice(&buffer[..read]);
-        input.closing |= read == 0 && once;
+        input.closing |= ends && container.start.stdin_once;
         container.feed();
     }
 

@@ -95,6 +95,25 @@ async fn attaches_to_standard_streams() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_client_whose_input_ends_leaves_the_container_s_open_for_the_next() {
+    let machine = Machine::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+    let mut spec = machine.shell("main", "read a; read b; echo $a $b");
+    spec.stdin = true;
+    pods.start_container("a", &spec).await.unwrap();
+    for line in ["one\n", "two\n"] {
+        let ((stdin, receiver), (stdout, out)) = (mpsc::channel(4), mpsc::channel(16));
+        stdin.send(Bytes::from_static(line.as_bytes())).await.unwrap();
+        drop(stdin);
+        let io = AttachIo { stdin: Some(receiver), stdout: Some(stdout), ..NO_IO };
+        tokio::join!(pods.attach("a", "main", io), collect(out)).0.unwrap();
+    }
+    assert_eq!(exit(&pods, "a", "main").await.code, 0);
+    assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "one two\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn follows_a_log_to_its_end() {
     let machine = Machine::new().await;
     let pods = machine.agent().await;
