@@ -86,6 +86,7 @@ async fn a_damaged_member_refuses_to_serve_and_comes_back_wiped() {
 
         fs::remove_dir_all(&root).unwrap();
         cluster.run(victim).await;
+        cluster.ready(victim).await;
         let expected = content(&cluster.store(cluster.leader().await).read().await.unwrap());
         assert_eq!(content(&cluster.store(victim).read().await.unwrap()), expected, "{text}");
     }
