@@ -118,8 +118,10 @@ pub fn moves(c: &Cluster, figures: &mut Figures) -> Result<()> {
     // Five seconds without a heartbeat, of which there is one a second.
     ensure!(lost - killed > Duration::from_millis(3900), "lost after {:?} already", lost - killed);
     ensure!(lost - gone < Duration::from_secs(7), "lost after {:?}", lost - gone);
-    let range = Duration::from_secs(11)..Duration::from_secs(16);
-    ensure!(range.contains(&took), "tolerated for 12 s, it left after {took:?}");
+    // Counted from the kill, for a watcher may hear of the loss late. A taint's time is cut to whole seconds.
+    let least = Duration::from_millis(3900) + Duration::from_secs(11);
+    ensure!(left - killed > least, "tolerated for 12 s, it left {:?} after the kill", left - killed);
+    ensure!(took < Duration::from_secs(16), "tolerated for 12 s, it left after {took:?}");
     Ok(())
 }
 
