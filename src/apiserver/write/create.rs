@@ -153,6 +153,9 @@ pub(super) fn addressed(target: &Target, mut object: Value) -> Result<Value, Sta
             )));
         }
         set(&mut object, "metadata.namespace", target.namespace.as_str());
+    } else {
+        // Templates give one to everything.
+        remove(&mut object, "metadata.namespace");
     }
     let name = object.text("metadata.name");
     if !target.name.is_empty() {

@@ -444,3 +444,10 @@ async fn zeros_that_mean_nothing_come_and_go_without_a_change() {
     set(&mut typed, "metadata.labels", json!({ "l": "1" }));
     f.api.update(&f.caller, &p, typed, &WriteOptions::default()).await.unwrap();
 }
+
+#[tokio::test]
+async fn the_namespace_of_what_has_none_is_dropped() {
+    let f = fixture().await;
+    let made = f.create("nodes", json!({ "metadata": { "name": "n", "namespace": "default" } })).await.unwrap();
+    assert!(!value(&made).has("metadata.namespace"));
+}
