@@ -9,7 +9,7 @@ use super::said::said;
 use super::scope::Scope;
 use super::{Fields, last_applied};
 use crate::kind::Strategy;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Who held the fields of an object of which nobody had kept account.
 const BEFORE: &str = "before-first-apply";
@@ -82,7 +82,9 @@ pub fn apply(
     take_out(&mut merged);
     merge(scope.root, &mut merged, config);
     if let Some(last) = &last {
-        let mut owned = fields.clone();
+        // Nobody is recorded as the owner of the name, and metadata must not go with its last label.
+        let mut owned = Fields::read(json!({ "f:metadata": { "f:name": {} } })).unwrap_or_default();
+        owned.add(fields.clone());
         entries.iter().for_each(|entry| owned.add(entry.fields.clone()));
         prune(scope.root, &mut merged, last.fields.root(), Some(owned.root()));
     }

@@ -146,3 +146,15 @@ async fn generations_count_what_controllers_must_look_at() {
     assert_eq!((bound.text("spec.nodeName"), bound.int("metadata.generation")), ("n1", Some(1)));
     assert_eq!(bound.list("metadata.managedFields").len(), 1);
 }
+
+#[tokio::test]
+async fn the_last_label_and_finalizer_go_and_the_object_stays() {
+    let (f, at, options) = (fixture().await, target("configmaps", "c"), by("me"));
+    let config = |metadata: Value| json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata });
+    let with = config(json!({ "name": "c", "labels": { "a": "b" }, "finalizers": ["example.org/held"] }));
+    let (made, _) = f.api.apply(&f.caller, &at, &with, &options).await.unwrap();
+    let (bare, _) = f.api.apply(&f.caller, &at, &config(json!({ "name": "c" })), &options).await.unwrap();
+    assert_eq!(bare.meta.uid, made.meta.uid);
+    let bare = value(&bare);
+    assert!(!bare.has("metadata.labels") && !bare.has("metadata.finalizers"), "{bare}");
+}
