@@ -32,13 +32,18 @@ impl<'s> Environment<'s> {
     /// What policies and match conditions see: `object`, `oldObject`, `request`, `namespaceObject`, and `params` and
     /// `authorizer` where there are some.
     pub fn for_admission(params: bool, authorizer: bool) -> Self {
+        Self::for_admission_of(Type::Dyn, params.then_some(Type::Dyn), authorizer)
+    }
+
+    /// The same where the types of the object and of the parameters are known.
+    pub fn for_admission_of(object: Type<'s>, params: Option<Type<'s>>, authorizer: bool) -> Self {
         let mut environment = Self::new()
-            .with("object", Type::Dyn)
-            .with("oldObject", Type::Dyn)
+            .with("object", object.clone())
+            .with("oldObject", object)
             .with("request", request())
             .with("namespaceObject", namespace());
-        if params {
-            environment = environment.with("params", Type::Dyn);
+        if let Some(params) = params {
+            environment = environment.with("params", params);
         }
         if authorizer {
             let named = |name: &str| Type::Named(format!("kubernetes.authorization.{name}").into());

@@ -5,6 +5,8 @@ use regex::{Regex, RegexBuilder};
 /// Bytes that the program of an expression may take, and how much more than a small one each step of it costs. A text of few
 /// letters can stand for a very large program (`(a{1000}){1000}`).
 const SIZES: &[(usize, u64)] = &[(16 << 10, 1), (128 << 10, 8), (1 << 20, 64)];
+/// The same for the patterns of schemas, which are compiled once.
+const OF_SCHEMAS: &[(usize, u64)] = &[(10 << 20, 640)];
 
 /// A compiled regular expression.
 #[derive(Debug, Clone)]
@@ -21,9 +23,21 @@ impl Pattern {
     /// # Errors
     /// What is wrong with it.
     pub fn new(text: &str) -> Result<Self, String> {
+        Self::within(text, SIZES)
+    }
+
+    /// Compiles the `pattern` of a schema, which may be larger.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn of_schema(text: &str) -> Result<Self, String> {
+        Self::within(text, OF_SCHEMAS)
+    }
+
+    fn within(text: &str, sizes: &[(usize, u64)]) -> Result<Self, String> {
         let translated = translate(text);
         let mut refused = String::new();
-        for (size, weight) in SIZES {
+        for (size, weight) in sizes {
             match RegexBuilder::new(&translated).size_limit(*size).dfa_size_limit(1 << 20).build() {
                 Ok(regex) => return Ok(Self { regex, length: text.len(), weight: *weight }),
                 Err(regex::Error::CompiledTooBig(_)) => refused = format!("expression too large: `{text}`"),
@@ -83,7 +97,12 @@ fn translate(text: &str) -> String {
                 rest = &after[escaped.len_utf8()..];
                 let known = CLASSES.iter().find(|(letter, ..)| *letter == escaped);
                 match (escaped, known) {
-                    (_, Some((_, inside, alone))) => out.push_str(if class { inside } else { alone }),
+                    (_, Some((_, inside, _))) if class => {
+                        out.push_str(inside);
+                        // A class begins no range: `[\w-.]`.
+                        first = rest.starts_with('-');
+                    }
+                    (_, Some((_, _, alone))) => out.push_str(alone),
                     ('b', _) if !class => out.push_str(r"(?-u:\b)"),
                     ('B', _) if !class => out.push_str(r"(?-u:\B)"),
                     ('Q', _) if !class => {
@@ -150,6 +169,8 @@ mod tests {
             (r"^\d+$", "123", true),
             (r"^\d+$", "١٢٣", false),
             (r"^[\w.]+$", "a_1.b", true),
+            (r"^[\w-.]+$", "a-1.b", true),
+            (r"^[\s-z]+$", "a", false),
             (r"^[^\W]+$", "ab", true),
             (r"^\w$", "ä", false),
             (r"^[[:alpha:]]+$", "ab", true),

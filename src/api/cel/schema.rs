@@ -61,6 +61,11 @@ pub trait Schema: Send + Sync {
     fn items(&self) -> Items<'_> {
         Items::Atomic
     }
+
+    /// Most bytes of a text, items of a list or entries of a map that a request can bring; 0 if that is not known.
+    fn size_most(&self) -> u64 {
+        0
+    }
 }
 
 /// A schema, where there is one.

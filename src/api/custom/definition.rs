@@ -74,6 +74,7 @@ fn kind(definition: &Value, version: &Value, storage: Option<Arc<CustomKind>>, s
         schema: Structural::of_objects(
             version.map("schema.openAPIV3Schema").map(|_| version.at("schema.openAPIV3Schema")),
         ),
+        names: Structural::of_names(version.at("schema.openAPIV3Schema")),
         columns: PrinterColumn::all(version),
         selectable_names: selectable.iter().map(|(name, _)| *name).collect(),
         selectable,

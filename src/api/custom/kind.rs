@@ -17,6 +17,8 @@ const SERVER_METADATA: &[&str] = &["creationTimestamp", "deletionTimestamp", "de
 pub struct CustomKind {
     pub(super) info: KindInfo,
     pub(super) schema: Structural,
+    /// What it says of `metadata`.
+    pub(super) names: Structural,
     pub(super) columns: Vec<PrinterColumn>,
     /// Fields that field selectors may name, and where they are.
     pub(super) selectable: Vec<(&'static str, Option<Template>)>,
@@ -188,6 +190,9 @@ impl Strategy for CustomKind {
             // Those that do without an old value.
             causes = rules::judge(&self.schema, object, None, true);
         }
+        // Names never change: they are judged only here.
+        causes.extend(limits::faults(&self.names, object.at("metadata"), "metadata"));
+        causes.extend(rules::judge_at(&self.names, object.at("metadata"), "metadata"));
         causes
     }
 

@@ -1,13 +1,15 @@
 //! What a schema asks of values beyond their type, in the words of Kubernetes' own validation.
 
 use super::earlier::Earlier;
-use super::{Structural, Type};
-use crate::quantity::Quantity;
+use super::{Structural, Type, fill, formats, rules};
+use crate::cause::invalid_each;
+use crate::cel::Pattern;
 use crate::status::Cause;
 use crate::value::At;
-use regex::Regex;
+use crate::{format, metadata};
 use serde_json::{Number, Value};
 use std::collections::HashSet;
+use std::sync::OnceLock;
 
 /// Lists are compared item by item up to this many; longer ones by their text.
 const TOLD_MOST: usize = 100;
@@ -15,17 +17,18 @@ const TOLD_MOST: usize = 100;
 /// The validations of one place.
 #[derive(Debug, Clone, Default)]
 pub struct Limits {
-    required: Vec<String>,
-    values: Vec<Value>,
+    pub(super) required: Vec<String>,
+    pub(super) values: Vec<Value>,
     format: String,
-    pattern: Option<(String, Option<Regex>)>,
+    /// As it is written, and compiled once a value needs it.
+    pattern: Option<(String, OnceLock<Option<Pattern>>)>,
     least: Option<(Number, bool)>,
     most: Option<(Number, bool)>,
     multiple_of: Option<Number>,
     /// Fewest and most: letters of a string, items of a list, entries of an object.
-    length: Range,
-    items: Range,
-    entries: Range,
+    pub(super) length: Range,
+    pub(super) items: Range,
+    pub(super) entries: Range,
     unique: bool,
     all: Vec<Structural>,
     any: Vec<Structural>,
@@ -34,12 +37,15 @@ pub struct Limits {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Range(Option<u64>, Option<u64>);
+pub(super) struct Range {
+    least: Option<u64>,
+    pub most: Option<u64>,
+}
 
 impl Range {
     fn read(json: &Value, least: &str, most: &str) -> Self {
         let bound = |field: &str| json.get(field).and_then(Value::as_u64);
-        Self(bound(least), bound(most))
+        Self { least: bound(least), most: bound(most) }
     }
 }
 
@@ -58,7 +64,7 @@ impl Limits {
             required: json.list("required").iter().filter_map(Value::as_str).map(str::to_owned).collect(),
             values: json.list("enum").to_vec(),
             format: json.text("format").to_owned(),
-            pattern: pattern.map(|pattern| (pattern.to_owned(), Regex::new(pattern).ok())),
+            pattern: pattern.map(|pattern| (pattern.to_owned(), OnceLock::new())),
             least: bound("minimum", "exclusiveMinimum"),
             most: bound("maximum", "exclusiveMaximum"),
             multiple_of: number("multipleOf"),
@@ -90,6 +96,18 @@ pub fn faults(schema: &Structural, value: &Value, path: &str) -> Vec<Cause> {
     found
 }
 
+/// What is wrong with the default of a schema. `pruned`: fields that the schema does not name would go.
+pub fn default_faults(schema: &Structural, pruned: bool) -> Vec<Cause> {
+    let Some(default) = &schema.default else { return Vec::new() };
+    let mut unknown = Vec::new();
+    fill::prune(schema, &mut default.clone(), "", &mut unknown);
+    if pruned && !unknown.is_empty() {
+        return vec![Cause::invalid("", default.clone(), "must not have unknown fields")];
+    }
+    let found = faults(schema, default, "");
+    if found.is_empty() { rules::judge_at(schema, default, "") } else { found }
+}
+
 /// What is wrong with the parts of an object that are not as they were: a schema may have become stricter since (ratcheting).
 pub(super) fn new_faults(schema: &Structural, object: &Value, old: Option<&Value>) -> Vec<Cause> {
     let mut found = Vec::new();
@@ -115,7 +133,10 @@ fn judge(schema: &Structural, value: &Value, old: Option<&Value>, path: &str, fo
         found.push(cause("FieldValueNotSupported", path, message));
     }
     match value {
-        Value::String(text) => found.extend(of_text(limits, text).into_iter().map(wrong)),
+        Value::String(text) => match limits.length.most.filter(|most| text.chars().count() as u64 > *most) {
+            Some(most) => found.push(Cause::too_long(path, usize::try_from(most).unwrap_or(usize::MAX))),
+            None => found.extend(of_text(limits, text).into_iter().map(wrong)),
+        },
         Value::Number(number) => found.extend(of_number(limits, number).into_iter().map(wrong)),
         Value::Array(items) => {
             found.extend(of_size(limits.items, items.len(), path, "items", found.len()));
@@ -134,6 +155,10 @@ fn judge(schema: &Structural, value: &Value, old: Option<&Value>, path: &str, fo
         }
         Value::Object(map) => {
             found.extend(of_size(limits.entries, map.len(), path, "properties", found.len()));
+            // The object itself is judged as that of every kind.
+            if schema.embedded && !path.is_empty() {
+                found.extend(of_embedded(value, path));
+            }
             for name in limits.required.iter().filter(|name| !map.contains_key(*name)) {
                 found.push(Cause::required(below(path, name), ""));
             }
@@ -148,6 +173,29 @@ fn judge(schema: &Structural, value: &Value, old: Option<&Value>, path: &str, fo
         Value::Bool(_) | Value::Null => {}
     }
     alternatives(limits, value, path, found);
+}
+
+/// What is wrong with a whole object within another.
+fn of_embedded(object: &Value, path: &str) -> Vec<Cause> {
+    let at = |field: &str| below(path, field);
+    let mut found = match object.text("apiVersion") {
+        "" => vec![Cause::required(at("apiVersion"), "")],
+        version if version.matches('/').count() > 1 => {
+            vec![Cause::invalid(at("apiVersion"), version, format!("unexpected GroupVersion string: {version}"))]
+        }
+        _ => Vec::new(),
+    };
+    match object.text("kind") {
+        "" => found.push(Cause::required(at("kind"), "")),
+        kind => found.extend(invalid_each(&at("kind"), kind, format::dns_1035_label(&kind.to_lowercase()))),
+    }
+    let name = object.text("metadata.name");
+    if !name.is_empty() {
+        found.extend(invalid_each(&at("metadata.name"), name, format::path_segment(name)));
+    }
+    found.extend(metadata::labels(object.at("metadata.labels"), &at("metadata.labels")));
+    found.extend(metadata::annotations(object.at("metadata.annotations"), &at("metadata.annotations")));
+    found
 }
 
 /// `allOf`, `anyOf`, `oneOf` and `not`.
@@ -189,7 +237,14 @@ fn fits(kind: Type, value: &Value) -> bool {
 }
 
 fn is_whole(value: &Value) -> bool {
-    value.is_i64() || value.is_u64() || value.as_f64().is_some_and(|number| number.fract() == 0.0)
+    value.is_i64() || value.as_f64().is_some_and(|number| number.fract() == 0.0 && number.abs() < i64::MAX as f64)
+}
+
+/// Fractions are not exact: 0.3 divided by 0.1 is just below 3.
+fn is_multiple(value: f64, factor: f64) -> bool {
+    let times = value / factor;
+    let slack = if factor.fract() == 0.0 { 0.0 } else { times.abs() * 1e-9 };
+    (times - times.round()).abs() <= slack
 }
 
 fn type_name(value: &Value) -> &'static str {
@@ -217,46 +272,19 @@ fn same(one: &Value, other: &Value) -> bool {
 fn of_text(limits: &Limits, text: &str) -> Vec<String> {
     let mut out = Vec::new();
     let length = text.chars().count() as u64;
-    if let Some(most) = limits.length.1.filter(|most| length > *most) {
-        out.push(format!("should be at most {most} chars long"));
-    }
-    if let Some(least) = limits.length.0.filter(|least| length < *least) {
+    if let Some(least) = limits.length.least.filter(|least| length < *least) {
         out.push(format!("should be at least {least} chars long"));
     }
     if let Some((pattern, compiled)) = &limits.pattern
-        && compiled.as_ref().is_some_and(|compiled| !compiled.is_match(text))
+        && let Some(compiled) = compiled.get_or_init(|| Pattern::of_schema(pattern).ok())
+        && !compiled.is_match(text)
     {
         out.push(format!("should match '{pattern}'"));
     }
-    if !has_format(&limits.format, text) {
+    if !formats::holds(&limits.format, text) {
         out.push(format!("must be of type {}: {text:?}", limits.format));
     }
     out
-}
-
-/// The formats that Kubernetes knows; others say nothing.
-fn has_format(format: &str, text: &str) -> bool {
-    match format {
-        "date-time" | "datetime" => text.parse::<jiff::Timestamp>().is_ok(),
-        "date" => text.parse::<jiff::civil::Date>().is_ok() && text.len() == 10,
-        "duration" => crate::duration::parse(text).is_some(),
-        "uuid" | "uuid3" | "uuid4" | "uuid5" => {
-            let hex = text.bytes().filter(u8::is_ascii_hexdigit).count();
-            hex == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
-        }
-        "ipv4" => text.parse::<std::net::Ipv4Addr>().is_ok(),
-        "ipv6" => text.parse::<std::net::Ipv6Addr>().is_ok(),
-        "cidr" => text.parse::<ipnet::IpNet>().is_ok(),
-        "hostname" => crate::format::dns_subdomain(&text.to_lowercase()).is_empty(),
-        "email" => text.split_once('@').is_some_and(|(who, host)| !who.is_empty() && !host.is_empty()),
-        "uri" => text.split_once(':').is_some_and(|(scheme, _)| !scheme.is_empty()),
-        "byte" => {
-            use base64::Engine as _;
-            base64::engine::general_purpose::STANDARD.decode(text).is_ok()
-        }
-        "quantity" => text.parse::<Quantity>().is_ok(),
-        _ => true,
-    }
 }
 
 fn of_number(limits: &Limits, number: &Number) -> Vec<String> {
@@ -276,7 +304,7 @@ fn of_number(limits: &Limits, number: &Number) -> Vec<String> {
     }
     if let Some(factor) = &limits.multiple_of
         && let Some(factor) = factor.as_f64().filter(|factor| *factor != 0.0)
-        && (value / factor).fract() != 0.0
+        && !is_multiple(value, factor)
     {
         out.push(format!("should be a multiple of {factor}"));
     }
@@ -288,10 +316,10 @@ fn of_size(range: Range, have: usize, path: &str, what: &str, told: usize) -> Op
     if told >= TOLD_MOST {
         return None;
     }
-    if let Some(most) = range.1.filter(|most| count > *most) {
+    if let Some(most) = range.most.filter(|most| count > *most) {
         return Some(Cause::too_many(path, have, usize::try_from(most).unwrap_or(usize::MAX)));
     }
-    let least = range.0.filter(|least| count < *least)?;
+    let least = range.least.filter(|least| count < *least)?;
     Some(Cause::invalid(path, have, format!("{path} in body should have at least {least} {what}")))
 }
 

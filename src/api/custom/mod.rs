@@ -4,15 +4,18 @@ mod column;
 mod definition;
 mod earlier;
 mod fill;
+mod formats;
 mod kind;
 mod limits;
+mod rule_faults;
 mod rules;
+mod sizes;
 mod structural;
 #[cfg(test)]
 mod tests;
 
 pub use definition::{DEFINES, DEFINITIONS, GROUP, kinds_of};
 pub use kind::CustomKind;
-pub use limits::{Limits, faults};
-pub use rules::faults as rule_faults;
+pub use limits::{Limits, default_faults, faults};
+pub use rule_faults::rule_faults;
 pub use structural::{Structural, Type};

@@ -1,7 +1,7 @@
 //! Validation rules that a schema has in CEL (`x-kubernetes-validations`).
 
 use super::earlier::Earlier;
-use super::{Structural, Type};
+use super::{Structural, Type, sizes};
 use crate::cel::{self, Budget, Environment, Expression, Fault, Inputs, Items, Kind};
 use crate::schema::ListKind;
 use crate::status::Cause;
@@ -13,15 +13,16 @@ use std::sync::LazyLock;
 /// One rule.
 #[derive(Debug, Clone)]
 pub struct Rule {
-    text: String,
+    pub(super) text: String,
     message: String,
     reason: String,
     field: String,
     /// It is judged of new values, too: `oldSelf` is then without value.
     optional_old: bool,
     /// What the rule compiles to, or why it does not.
-    compiled: Result<Expression, String>,
-    words: Option<Expression>,
+    pub(super) compiled: Result<Expression, String>,
+    /// The same of its `messageExpression`.
+    pub(super) words: Option<Result<Expression, String>>,
 }
 
 impl Rule {
@@ -41,18 +42,13 @@ impl Rule {
                 compiled: environment.compile(rule.text("rule")),
                 words: Some(rule.text("messageExpression"))
                     .filter(|text| !text.is_empty())
-                    .and_then(|text| environment.compile(text).ok()),
+                    .map(|text| environment.compile(text)),
             }
         };
         rules.iter().map(read).collect()
     }
 
-    /// Why it is no rule.
-    pub(super) fn fault(&self) -> Option<(&str, &str)> {
-        self.compiled.as_ref().err().map(|why| (self.text.as_str(), why.as_str()))
-    }
-
-    fn is_about_changes(&self) -> bool {
+    pub(super) fn is_about_changes(&self) -> bool {
         self.compiled.as_ref().is_ok_and(|rule| rule.uses("oldSelf"))
     }
 
@@ -75,7 +71,7 @@ impl Rule {
         let detail = match rule.evaluate(&inputs, budget) {
             Ok(Value::Bool(true)) => return None,
             Ok(_) => {
-                let words = self.words.as_ref().and_then(|words| words.evaluate(&inputs, budget).ok());
+                let words = self.words.as_ref().and_then(|words| words.as_ref().ok()?.evaluate(&inputs, budget).ok());
                 let words = words.and_then(|words| words.as_str().map(str::to_owned));
                 match words.filter(|words| !words.trim().is_empty()) {
                     Some(words) => words,
@@ -114,6 +110,13 @@ impl Rule {
 pub fn judge(schema: &Structural, value: &Value, old: Option<&Value>, changes: bool) -> Vec<Cause> {
     let (mut found, mut budget) = (Vec::new(), Budget::for_request());
     walk(schema, value, old, changes, "", &mut budget, &mut found);
+    found
+}
+
+/// What the rules that do not use `oldSelf` say of a value that stands at a path.
+pub(super) fn judge_at(schema: &Structural, value: &Value, path: &str) -> Vec<Cause> {
+    let mut found = Vec::new();
+    walk(schema, value, None, false, path, &mut Budget::for_request(), &mut found);
     found
 }
 
@@ -205,23 +208,8 @@ impl cel::Schema for Structural {
             _ => Items::Atomic,
         }
     }
-}
 
-/// The rules of a schema that do not compile.
-pub fn faults(schema: &Structural, path: &str) -> Vec<Cause> {
-    let mut found = Vec::new();
-    if !schema.has_rules {
-        return found;
+    fn size_most(&self) -> u64 {
+        sizes::most(self)
     }
-    for (at, rule) in schema.rules().iter().enumerate() {
-        if let Some((text, why)) = rule.fault() {
-            found.push(Cause::invalid(format!("{path}.x-kubernetes-validations[{at}].rule"), text, why));
-        }
-    }
-    for (name, field) in &schema.fields {
-        found.extend(faults(field, &format!("{path}.properties[{name}]")));
-    }
-    found.extend(schema.items.iter().flat_map(|items| faults(items, &format!("{path}.items"))));
-    found.extend(schema.entries.iter().flat_map(|entries| faults(entries, &format!("{path}.additionalProperties"))));
-    found
 }

@@ -7,7 +7,10 @@ use crate::schema::{Definitions, ListKind, Shape};
 use crate::value::At;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
+
+/// The schema that says nothing.
+static ANY: LazyLock<Structural> = LazyLock::new(|| Structural { preserves_unknown: true, ..Structural::default() });
 
 /// What may stand at a place.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -102,6 +105,13 @@ impl Structural {
         schema
     }
 
+    /// What the schema of a kind's objects says of their `metadata`: it may limit `name` and `generateName`.
+    pub fn of_names(json: &Value) -> Self {
+        let mut schema = Self::read(json.at("properties.metadata"));
+        schema.fields.retain(|name, _| name == "name" || name == "generateName");
+        schema
+    }
+
     /// Reads a `JSONSchemaProps`.
     pub fn read(json: &Value) -> Self {
         let within =
@@ -151,11 +161,26 @@ impl Structural {
 
     /// What is known of a field's values: by its name, or as of every entry. `None`: the schema does not name it.
     pub fn field(&self, name: &str) -> Option<&Self> {
-        static ANY: std::sync::LazyLock<Structural> =
-            std::sync::LazyLock::new(|| Structural { preserves_unknown: true, ..Structural::default() });
         let named = self.fields.get(name).or(self.entries.as_deref());
         // What nothing is said of may hold anything.
         named.or_else(|| (self.preserves_unknown || self.kind == Type::Any).then(|| &*ANY))
+    }
+
+    /// The schema of the field that a path such as `.spec.a['b.c']` names; `None` if there is none, or it is no such path.
+    pub fn by_path(&self, path: &str) -> Option<&Self> {
+        let (mut schema, mut rest) = (self, path);
+        while !rest.is_empty() {
+            let name;
+            (name, rest) = match rest.strip_prefix('.') {
+                Some(after) => after.split_at(after.find(['.', '[']).unwrap_or(after.len())),
+                None => rest.strip_prefix("['")?.split_once("']")?,
+            };
+            if schema.embedded_field(name).is_some() {
+                return Some(&*ANY);
+            }
+            schema = schema.fields.get(name).or(schema.entries.as_deref())?;
+        }
+        Some(schema)
     }
 
     /// The type of a field that every whole object has.

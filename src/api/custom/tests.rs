@@ -291,3 +291,25 @@ fn finalizers_of_custom_objects_need_no_domain() {
     assert_eq!([wrong("finalizer.example.org", custom), wrong("finalizer.example.org", built_in)], [0, 1]);
     assert_ne!(wrong("no name", custom), 0);
 }
+
+#[test]
+fn a_schema_judges_names_objects_within_and_fractions() {
+    let mut definition = definition();
+    definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"] = json!({ "type": "object", "properties": {
+        "metadata": { "type": "object", "properties": {
+            "name": { "type": "string", "maxLength": 3, "x-kubernetes-validations": [{ "rule": "self != 'no'" }] },
+        } },
+        "whole": { "type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true },
+        "step": { "type": "number", "multipleOf": 0.1 },
+        "word": { "type": "string", "pattern": r"^[\w-.]+$" },
+    } });
+    let kind = kinds_of(&definition, 1).remove(0);
+    let wrong = |object: Value| kind.validate(&object).into_iter().map(|cause| cause.field).collect::<Vec<_>>();
+    let whole = json!({ "apiVersion": "v1", "kind": "Pod" });
+    assert_eq!(wrong(json!({ "metadata": { "name": "one" }, "whole": whole, "step": 0.3, "word": "a-b.c" })), [""; 0]);
+    for name in ["four", "no"] {
+        assert_eq!(wrong(json!({ "metadata": { "name": name } })), ["metadata.name"]);
+    }
+    let object = json!({ "metadata": {}, "whole": {}, "step": 0.35, "word": "ä" });
+    assert_eq!(wrong(object), ["step", "whole.apiVersion", "whole.kind", "word"]);
+}

@@ -1,6 +1,10 @@
 //! `apiextensions.k8s.io/v1 CustomResourceDefinition`. What its schema does is in [`crate::custom`].
 
+mod junctors;
+mod lists;
 mod schema;
+#[cfg(test)]
+mod schema_tests;
 #[cfg(test)]
 mod tests;
 mod validate;

@@ -2,13 +2,20 @@
 
 use super::{is_established, schema};
 use crate::cause::{immutable, invalid_each};
+use crate::custom::{Structural, Type};
 use crate::format;
-use crate::jsonpath::Template;
 use crate::status::Cause;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceConversion, CustomResourceDefinition, CustomResourceDefinitionNames, CustomResourceDefinitionVersion,
+    SelectableField,
 };
+use serde_json::json;
 use std::collections::HashSet;
+
+const APPROVED: &str = "api-approved.kubernetes.io";
+/// Of printer columns.
+const FORMATS: &[&str] = &["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
+const SELECTABLE_MOST: usize = 8;
 
 /// Everything.
 pub fn definition(object: &CustomResourceDefinition) -> Vec<Cause> {
@@ -26,6 +33,7 @@ pub fn definition(object: &CustomResourceDefinition) -> Vec<Cause> {
             causes.push(Cause::invalid("spec.group", spec.group.as_str(), "should be a domain with at least one dot"));
         }
     }
+    causes.extend(approval(object));
     match spec.scope.as_str() {
         "" => causes.push(Cause::required("spec.scope", "")),
         "Cluster" | "Namespaced" => {}
@@ -63,9 +71,16 @@ pub fn definition(object: &CustomResourceDefinition) -> Vec<Cause> {
 fn version(version: &CustomResourceDefinitionVersion, path: &str) -> Vec<Cause> {
     let mut causes = invalid_each(&format!("{path}.name"), &version.name, format::dns_1035_label(&version.name));
     let place = format!("{path}.schema.openAPIV3Schema");
-    match version.schema.as_ref().and_then(|schema| schema.open_api_v3_schema.as_ref()) {
-        Some(found) => causes.extend(schema::root(found, &place)),
-        None => causes.push(Cause::required(place, "schemas are required")),
+    let schema = json!(version.schema.as_ref().and_then(|schema| schema.open_api_v3_schema.as_ref()));
+    if schema.is_null() {
+        causes.push(Cause::required(place, "schemas are required"));
+    } else {
+        let has_status = version.subresources.as_ref().is_some_and(|parts| parts.status.is_some());
+        causes.extend(schema::root(&schema, &place, has_status));
+    }
+    if let Some(warning) = version.deprecation_warning.as_deref().filter(|_| version.deprecated != Some(true)) {
+        let why = "can only be set for deprecated versions";
+        causes.push(Cause::invalid(format!("{path}.deprecationWarning"), warning, why));
     }
     for (at, column) in version.additional_printer_columns.iter().flatten().enumerate() {
         let path = format!("{path}.additionalPrinterColumns[{at}]");
@@ -81,10 +96,15 @@ fn version(version: &CustomResourceDefinitionVersion, path: &str) -> Vec<Cause> 
                 causes.push(Cause::invalid(format!("{path}.type"), other, why));
             }
         }
+        if let Some(format) = column.format.as_deref().filter(|format| !format.is_empty() && !FORMATS.contains(format))
+        {
+            let why = format!("must be one of {}", FORMATS.join(","));
+            causes.push(Cause::invalid(format!("{path}.format"), format, why));
+        }
         causes.extend(json_path(&column.json_path, &format!("{path}.jsonPath")));
     }
-    for (at, field) in version.selectable_fields.iter().flatten().enumerate() {
-        causes.extend(json_path(&field.json_path, &format!("{path}.selectableFields[{at}].jsonPath")));
+    if let Some(fields) = &version.selectable_fields {
+        causes.extend(selectable(fields, &Structural::of_objects(Some(&schema)), &format!("{path}.selectableFields")));
     }
     if let Some(scale) = version.subresources.as_ref().and_then(|parts| parts.scale.as_ref()) {
         let path = format!("{path}.subresources.scale");
@@ -100,18 +120,58 @@ fn version(version: &CustomResourceDefinitionVersion, path: &str) -> Vec<Cause> 
                 causes.push(Cause::invalid(path, value.as_str(), why));
             }
         }
+        let selector = scale.label_selector_path.as_deref().unwrap_or("");
+        if !selector.is_empty() && !selector.starts_with(".spec.") && !selector.starts_with(".status.") {
+            let why = "should be a json path under either .spec or .status";
+            causes.push(Cause::invalid(format!("{path}.labelSelectorPath"), selector, why));
+        }
     }
     causes
 }
 
-fn json_path(path: &str, field: &str) -> Vec<Cause> {
-    if path.is_empty() {
-        return vec![Cause::required(field, "")];
+/// A path that cannot be read leaves its column empty, and the kind is served all the same.
+fn json_path(path: &str, field: &str) -> Option<Cause> {
+    match path {
+        "" => Some(Cause::required(field, "")),
+        _ if path.starts_with('.') => None,
+        _ => Some(Cause::invalid(field, path, "must be a simple json path starting with .")),
     }
-    match Template::parse_path(path) {
-        Ok(_) if path.starts_with('.') => Vec::new(),
-        Ok(_) => vec![Cause::invalid(field, path, "must be a simple json path starting with .")],
-        Err(error) => vec![Cause::invalid(field, path, error)],
+}
+
+fn selectable(fields: &[SelectableField], schema: &Structural, path: &str) -> Vec<Cause> {
+    let (mut causes, mut seen) = (Vec::new(), HashSet::new());
+    for (at, field) in fields.iter().enumerate() {
+        let (named, at) = (field.json_path.as_str(), format!("{path}[{at}].jsonPath"));
+        let invalid = |why: &str| Some(Cause::invalid(&at, named, why));
+        causes.extend(json_path(named, &at).or_else(|| match schema.by_path(named).map(|found| found.kind) {
+            _ if !seen.insert(named) => Some(Cause::duplicate(&at, named)),
+            _ if named.starts_with(".metadata.") => invalid("must not point to fields in metadata"),
+            None => invalid("is an invalid path: does not refer to a valid field"),
+            Some(Type::String | Type::Boolean | Type::Integer) => None,
+            Some(_) => invalid("must point to a field of type string, boolean or integer"),
+        }));
+    }
+    if seen.len() > SELECTABLE_MOST {
+        causes.push(Cause::too_many(path, seen.len(), SELECTABLE_MOST));
+    }
+    causes
+}
+
+/// Groups of the Kubernetes project are for its own definitions, and for those that say that they are not.
+fn approval(object: &CustomResourceDefinition) -> Option<Cause> {
+    let group = format!(".{}", object.spec.group);
+    if !group.ends_with(".k8s.io") && !group.ends_with(".kubernetes.io") {
+        return None;
+    }
+    let field = format!("metadata.annotations[{APPROVED}]");
+    let why = format!("protected groups must have approval annotation {APPROVED:?}");
+    match object.metadata.annotations.as_ref().and_then(|all| all.get(APPROVED)) {
+        None => Some(Cause::required(field, &why)),
+        Some(said) if said.starts_with("unapproved") || said.contains("://") => None,
+        Some(said) => {
+            let why = format!("{why} with either a URL or a reason starting with \"unapproved\"");
+            Some(Cause::invalid(field, said.as_str(), why))
+        }
     }
 }
 
