@@ -41,6 +41,7 @@ mod patch;
 mod plan;
 mod pod_gc;
 pub mod pods;
+mod policy_types;
 mod queue;
 mod replicas;
 mod resource_quota;

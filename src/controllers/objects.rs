@@ -54,6 +54,8 @@ resources! {
     QUOTAS = "resourcequotas";
     /// `policy/v1 PodDisruptionBudget`.
     BUDGETS = "policy/poddisruptionbudgets";
+    /// `admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy`.
+    ADMISSION_POLICIES = "admissionregistration.k8s.io/validatingadmissionpolicies";
     /// `autoscaling/v2 HorizontalPodAutoscaler`.
     AUTOSCALERS = "autoscaling/horizontalpodautoscalers";
     /// `v1 PersistentVolumeClaim`.

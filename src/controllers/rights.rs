@@ -46,6 +46,7 @@ fn written_by(duty: &str) -> &'static [&'static str] {
         "clusterrole-aggregation-controller" => &["clusterroles"],
         "resourcequota-controller" => &["resourcequotas"],
         "flow-control-controller" => &["flowschemas", "prioritylevelconfigurations"],
+        "validatingadmissionpolicy-status-controller" => &["validatingadmissionpolicies"],
         "apiservice-status-available-controller" => &["apiservices", "configmaps"],
         "first-objects-controller" => {
             &["namespaces", "priorityclasses", "servicecidrs", "services", "storageclasses", "configmaps"]

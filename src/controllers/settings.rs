@@ -22,6 +22,7 @@ use crate::node_ipam::NodeIpam;
 use crate::node_leases::NodeLeases;
 use crate::node_lifecycle::NodeLifecycle;
 use crate::pod_gc::PodGc;
+use crate::policy_types::PolicyTypes;
 use crate::replicas::Replicas;
 use crate::resource_quota::ResourceQuotas;
 use crate::root_ca::RootCa;
@@ -75,6 +76,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(FlowControl::default()),
         Arc::new(Namespaces),
         Arc::new(Definitions),
+        Arc::new(PolicyTypes),
         Arc::new(ServiceAccounts),
         Arc::new(TokenSecrets { ca_pem: settings.ca_pem.clone(), sign: settings.sign_token }),
         Arc::new(RootCa { pem: settings.ca_pem }),
@@ -162,8 +164,12 @@ mod tests {
                 heartbeats.beat("n0", cluster.mono);
             }
         }
-        let without_numbers =
-            ["customresourcedefinition-controller", "first-objects-controller", "serviceaccount-token-controller"];
+        let without_numbers = [
+            "customresourcedefinition-controller",
+            "first-objects-controller",
+            "serviceaccount-token-controller",
+            "validatingadmissionpolicy-status-controller",
+        ];
         asked.retain(|name, keys| *keys == 0 && !without_numbers.contains(name));
         assert!(asked.is_empty(), "give `extremes::cluster` something to plan for {:?}", asked.keys());
     }

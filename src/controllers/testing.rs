@@ -48,6 +48,7 @@ fn resource(object: &Value) -> Resource {
         "StorageClass" => "storageclasses".to_owned(),
         "DeviceClass" => "deviceclasses".to_owned(),
         "CSIStorageCapacity" => "csistoragecapacities".to_owned(),
+        "ValidatingAdmissionPolicy" => "validatingadmissionpolicies".to_owned(),
         kind => format!("{}s", kind.to_lowercase()),
     };
     Resource::new(group, &plural)
