@@ -307,6 +307,9 @@ impl<K: Kind> Strategy for Typed<K> {
 
     fn validate_change(&self, object: &Value, old: &Value, part: Option<Subresource>) -> (Vec<Cause>, Vec<Cause>) {
         let mut changed = metadata::validate_update(object, old);
+        if part == Some(Subresource::Status) {
+            changed.extend(negative_counts(object.at("status"), old.at("status")));
+        }
         if K::keeps_all(object, old, part) && self.validate(object).is_empty() {
             return (Vec::new(), changed);
         }
@@ -377,4 +380,14 @@ impl<K: Kind> Strategy for Typed<K> {
     fn deletion_grace(&self, object: &Value) -> DeletionGrace {
         K::deletion_grace(object)
     }
+}
+
+/// The numbers at the top of a built-in status are counts and generations.
+fn negative_counts<'a>(status: &'a Value, old: &'a Value) -> impl Iterator<Item = Cause> + 'a {
+    let fields = status.as_object().into_iter().flatten();
+    let negative =
+        fields.filter(|(name, value)| value.as_i64().is_some_and(i64::is_negative) && old.get(name) != Some(value));
+    negative.map(|(name, value)| {
+        Cause::invalid(format!("status.{name}"), value.clone(), "must be greater than or equal to 0")
+    })
 }

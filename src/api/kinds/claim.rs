@@ -10,7 +10,7 @@ use crate::kinds::volume;
 use crate::meta;
 use crate::quantity::Quantity;
 use crate::status::Cause;
-use crate::value::{At, set, set_default};
+use crate::value::{At, remove, set, set_default};
 use k8s_openapi::api::core::v1 as core;
 use serde_json::{Value, json};
 
@@ -28,6 +28,25 @@ pub fn default_claim(claim: &mut Value) {
     set_default(claim, "spec.volumeMode", "Filesystem");
     for path in ["spec.resources.requests", "spec.resources.limits"] {
         amounts::round(claim, path);
+    }
+}
+
+/// The older and the newer name of what a claim's volume begins with.
+const SOURCES: [&str; 2] = ["spec.dataSource", "spec.dataSourceRef"];
+
+/// Says a source by both its names. The older knows only claims and snapshots: anything else in it alone is dropped, as upstream does.
+fn complete_source(claim: &mut Value) {
+    let [older, newer] = SOURCES;
+    match (claim.at(older).clone(), claim.at(newer).clone()) {
+        (source @ Value::Object(_), Value::Null) => match (source.text("apiGroup"), source.text("kind")) {
+            ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot") => set(claim, newer, source),
+            _ => drop(remove(claim, older)),
+        },
+        (Value::Null, source @ Value::Object(_)) if source.text("namespace").is_empty() => {
+            set(claim, older, source);
+            remove(claim, "spec.dataSource.namespace");
+        }
+        _ => {}
     }
 }
 
@@ -140,10 +159,20 @@ impl Kind for PersistentVolumeClaim {
 
     fn prepare_create(object: &mut Value) {
         set(object, "status", json!({ "phase": "Pending" }));
+        complete_source(object);
         let mut finalizers = object.list("metadata.finalizers").to_vec();
         if !finalizers.iter().any(|name| name == PROTECTION) {
             finalizers.push(PROTECTION.into());
             set(object, "metadata.finalizers", finalizers);
+        }
+    }
+
+    fn prepare_update(object: &mut Value, old: &Value, _: Option<Subresource>) {
+        // A claim that is written again as it was made has changed nothing.
+        let mut completed = object.clone();
+        complete_source(&mut completed);
+        if SOURCES.iter().all(|field| completed.at(field) == old.at(field)) {
+            *object = completed;
         }
     }
 

@@ -4,6 +4,7 @@ use crate::cause::{immutable, invalid_each};
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};
+use crate::kinds::endpoints::{app_protocol, node_name};
 use crate::status::Cause;
 use crate::value::{At, list_mut, set_default};
 use k8s_openapi::api::discovery::v1 as discovery;
@@ -80,6 +81,7 @@ impl Kind for EndpointSlice {
             for (index, address) in endpoint.addresses.iter().enumerate() {
                 causes.extend(self::address(kind, address, &format!("{at}.addresses[{index}]")));
             }
+            causes.extend(node_name(&at, endpoint.node_name.as_deref()));
             if let Some(name) = endpoint.hostname.as_deref() {
                 causes.extend(invalid_each(&format!("{at}.hostname"), name, format::dns_label(name)));
             }
@@ -99,6 +101,7 @@ impl Kind for EndpointSlice {
                     causes.push(Cause::invalid(format!("{at}.port"), number, why));
                 }
             }
+            causes.extend(app_protocol(&at, port.app_protocol.as_deref()));
             let protocol = port.protocol.as_deref().unwrap_or("");
             if !["TCP", "UDP", "SCTP"].contains(&protocol) {
                 causes.push(Cause::not_supported(format!("{at}.protocol"), protocol, &["TCP", "UDP", "SCTP"]));
@@ -138,9 +141,13 @@ fn address(kind: &str, address: &str, path: &str) -> Vec<Cause> {
         "IPv4" => address.parse::<std::net::Ipv4Addr>().is_ok(),
         "IPv6" => address.parse::<std::net::Ipv6Addr>().is_ok(),
         "FQDN" => return invalid_each(path, address, format::dns_subdomain(address)),
-        _ => true,
+        _ => return Vec::new(),
     };
-    if fits { Vec::new() } else { vec![Cause::invalid(path, address, format!("must be a valid {kind} address"))] }
+    if !fits {
+        return vec![Cause::invalid(path, address, format!("must be a valid {kind} address"))];
+    }
+    // Masters and nodes connect to endpoints: none may lead them to themselves, or to what only their own link has.
+    invalid_each(path, address, format::outer_ip(address))
 }
 
 fn shown(mut all: Vec<String>) -> String {

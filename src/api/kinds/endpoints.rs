@@ -71,6 +71,7 @@ impl Kind for Endpoints {
                 for why in format::port_number(port.port) {
                     causes.push(Cause::invalid(format!("{at}.port"), port.port, why));
                 }
+                causes.extend(app_protocol(&at, port.app_protocol.as_deref()));
                 let protocol = port.protocol.as_deref().unwrap_or("");
                 if !["TCP", "UDP", "SCTP"].contains(&protocol) {
                     causes.push(Cause::not_supported(format!("{at}.protocol"), protocol, &["TCP", "UDP", "SCTP"]));
@@ -90,7 +91,21 @@ fn validate_address(address: &core::EndpointAddress, path: &str) -> Vec<Cause> {
     if let Some(name) = address.hostname.as_deref().filter(|name| !name.is_empty()) {
         causes.extend(invalid_each(&format!("{path}.hostname"), name, format::dns_label(name)));
     }
+    causes.extend(node_name(path, address.node_name.as_deref()));
     causes
+}
+
+/// The `nodeName` of an endpoint that stands at a path.
+pub(super) fn node_name(path: &str, name: Option<&str>) -> Vec<Cause> {
+    let name = name.filter(|name| !name.is_empty());
+    name.map(|name| invalid_each(&format!("{path}.nodeName"), name, format::dns_subdomain(name))).unwrap_or_default()
+}
+
+/// The `appProtocol` of a port that stands at a path.
+pub(super) fn app_protocol(path: &str, name: Option<&str>) -> Vec<Cause> {
+    let name = name.filter(|name| !name.is_empty());
+    name.map(|name| invalid_each(&format!("{path}.appProtocol"), name, format::qualified_name(name)))
+        .unwrap_or_default()
 }
 
 /// Ready addresses with ports, three at most.

@@ -71,8 +71,7 @@ impl Kind for Event {
     fn validate(object: &core::Event) -> Vec<Cause> {
         let involved = object.involved_object.namespace.as_deref().unwrap_or("");
         let own = object.metadata.namespace.as_deref().unwrap_or("");
-        let fits = if involved.is_empty() { own.is_empty() || own == "default" } else { own == involved };
-        if fits {
+        if belongs(own, involved, object.event_time.is_some()) {
             return Vec::new();
         }
         vec![Cause::invalid("involvedObject.namespace", involved, "does not match event.namespace")]
@@ -117,6 +116,14 @@ impl Kind for Event {
             count.filter(|count| *count != 0).unwrap_or(1).into(),
             columns::name(object),
         ]
+    }
+}
+
+/// Whether an event may be in a namespace when its object is in another, or in none. `timed`: it has an `eventTime`.
+pub(super) fn belongs(own: &str, of_object: &str, timed: bool) -> bool {
+    match of_object {
+        "" => matches!(own, "" | "default") || timed && own == "kube-system",
+        _ => timed || own == of_object,
     }
 }
 

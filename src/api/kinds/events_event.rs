@@ -1,6 +1,8 @@
 //! `events.k8s.io/v1 Event`: the newer names of the fields that a `v1 Event` has, as which it is stored.
 
-use super::event::Event;
+use super::check::text;
+use super::event::{self, Event};
+use crate::cause::immutable;
 use crate::format;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::status::Cause;
@@ -80,13 +82,20 @@ impl Kind for EventsEvent {
         let mut causes = Vec::new();
         let own = object.metadata.namespace.as_deref().unwrap_or("");
         let regarding = object.regarding.as_ref().and_then(|regarding| regarding.namespace.as_deref()).unwrap_or("");
-        let fits = if regarding.is_empty() { own.is_empty() || own == "default" } else { own == regarding };
-        if !fits {
+        if !event::belongs(own, regarding, true) {
             causes.push(Cause::invalid("regarding.namespace", regarding, "does not match event.namespace"));
         }
-        // An event that was written as a `v1 Event` has none, and is not judged by the new rules.
+        let earlier = [
+            ("deprecatedCount", object.deprecated_count.is_some_and(|count| count != 0)),
+            ("deprecatedFirstTimestamp", object.deprecated_first_timestamp.is_some()),
+            ("deprecatedLastTimestamp", object.deprecated_last_timestamp.is_some()),
+            ("deprecatedSource", object.deprecated_source.as_ref().is_some_and(|source| *source != Default::default())),
+        ];
+        for (field, _) in earlier.into_iter().filter(|(_, given)| *given) {
+            causes.push(Cause::invalid(field, "", "needs to be unset"));
+        }
         if object.event_time.is_none() {
-            return causes;
+            causes.push(Cause::required("eventTime", ""));
         }
         let controller = object.reporting_controller.as_deref().unwrap_or("");
         if controller.is_empty() {
@@ -117,8 +126,26 @@ impl Kind for EventsEvent {
         causes
     }
 
-    fn validate_update(_: &events::Event, _: &events::Event, _: Option<Subresource>) -> Vec<Cause> {
-        Vec::new()
+    /// What happened stays as it was told; only its series goes on.
+    fn validate_update(new: &events::Event, old: &events::Event, _: Option<Subresource>) -> Vec<Cause> {
+        let texts = [
+            ("action", &new.action, &old.action),
+            ("note", &new.note, &old.note),
+            ("reason", &new.reason, &old.reason),
+            ("reportingController", &new.reporting_controller, &old.reporting_controller),
+            ("reportingInstance", &new.reporting_instance, &old.reporting_instance),
+            ("type", &new.type_, &old.type_),
+        ];
+        let mut causes: Vec<Cause> =
+            texts.into_iter().flat_map(|(field, new, old)| immutable(field, &text(new), &text(old))).collect();
+        causes.extend(immutable("eventTime", &new.event_time, &old.event_time));
+        causes.extend(immutable(
+            "regarding",
+            &new.regarding.clone().unwrap_or_default(),
+            &old.regarding.clone().unwrap_or_default(),
+        ));
+        causes.extend(immutable("related", &new.related, &old.related));
+        causes
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

@@ -2,6 +2,7 @@
 
 use crate::cause::immutable;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
+use crate::kinds::check;
 use crate::kinds::columns::{self, AGE, NAME, or_none, text};
 use crate::status::Cause;
 use crate::value::At;
@@ -33,13 +34,14 @@ impl Kind for IpAddress {
     const SELECTABLE: &'static [&'static str] = &[];
 
     fn validate(object: &networking::IPAddress) -> Vec<Cause> {
-        let spec = &object.spec;
-        let mut causes = Vec::new();
-        if spec.parent_ref.resource.is_empty() {
-            causes.push(Cause::required("spec.parentRef.resource", ""));
+        let parent = &object.spec.parent_ref;
+        let mut causes = check::segment("spec.parentRef.resource", &parent.resource);
+        causes.extend(check::segment("spec.parentRef.name", &parent.name));
+        if let Some(group) = parent.group.as_deref().filter(|group| !group.is_empty()) {
+            causes.extend(check::subdomain("spec.parentRef.group", group));
         }
-        if spec.parent_ref.name.is_empty() {
-            causes.push(Cause::required("spec.parentRef.name", ""));
+        if let Some(namespace) = parent.namespace.as_deref().filter(|namespace| !namespace.is_empty()) {
+            causes.extend(check::segment("spec.parentRef.namespace", namespace));
         }
         causes
     }

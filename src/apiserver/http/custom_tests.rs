@@ -210,9 +210,10 @@ async fn events_are_the_same_in_both_groups() {
     let list = c.get(&format!("{new}?fieldSelector=regarding.name=p")).await;
     assert_eq!((&list["kind"], &list["items"][0]["note"]), (&json!("EventList"), &json!("hello")));
     let merge = ("content-type", "application/merge-patch+json");
-    let patched = c.send("PATCH", &format!("{new}/e"), &[merge], r#"{"note":"again"}"#).await;
+    let series = json!({ "series": { "count": 2, "lastObservedTime": "2026-01-01T00:00:00.000000Z" } });
+    let patched = c.send("PATCH", &format!("{new}/e"), &[merge], series.to_string()).await;
     assert_eq!(patched.code, 200, "{}", patched.json());
-    assert_eq!(c.get("/api/v1/namespaces/default/events/e").await["message"], "again");
+    assert_eq!(c.get("/api/v1/namespaces/default/events/e").await["series"]["count"], 2);
 }
 
 /// Turns `spec.percent` of v1 into `spec.share` of v2, and back.

@@ -81,6 +81,17 @@ fn pod_term(found: &PodAffinityTerm, path: &str) -> Vec<Cause> {
     for namespace in found.namespaces.iter().flatten() {
         causes.extend(invalid_each(&format!("{path}.namespaces"), namespace, format::dns_label(namespace)));
     }
+    for (keys, field) in
+        [(&found.match_label_keys, "matchLabelKeys"), (&found.mismatch_label_keys, "mismatchLabelKeys")]
+    {
+        let (keys, at) = (keys.as_deref().unwrap_or_default(), format!("{path}.{field}"));
+        if !keys.is_empty() && found.label_selector.is_none() {
+            causes.push(Cause::forbidden(&at, "must not be specified when labelSelector is not set"));
+        }
+        for (index, key) in keys.iter().enumerate() {
+            causes.extend(invalid_each(&format!("{at}[{index}]"), key, format::qualified_name(key)));
+        }
+    }
     for (selector, field) in
         [(&found.label_selector, "labelSelector"), (&found.namespace_selector, "namespaceSelector")]
     {

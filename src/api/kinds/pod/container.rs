@@ -1,7 +1,7 @@
 //! What is wrong with containers.
 
 use super::spec::{maybe_one_of, one_of, text};
-use super::{env, probe, resources, restart, security, volume};
+use super::{env, probe, resize, resources, restart, security, volume};
 use crate::cause::invalid_each;
 use crate::format;
 use crate::status::Cause;
@@ -133,6 +133,8 @@ fn validate(
     ));
     causes.extend(env::validate(container, path, spec));
     causes.extend(volume::mounts(container, path, volumes));
+    causes.extend(volume::devices(container, path, spec));
+    causes.extend(resize::policies(container, path, spec));
     causes.extend(probe::validate_all(container, path, spec.termination_grace_period_seconds));
     causes.extend(restart::validate(container, path));
     if let Some(found) = &container.resources {

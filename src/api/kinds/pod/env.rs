@@ -3,6 +3,7 @@
 use super::spec::text;
 use crate::cause::invalid_each;
 use crate::format;
+use crate::kinds::check::subdomain;
 use crate::kinds::volume::no_parent;
 use crate::status::Cause;
 use k8s_openapi::api::core::v1::{
@@ -58,13 +59,8 @@ pub fn validate(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause>
             (Some(_), Some(_)) => {
                 causes.push(Cause::invalid(&at, "", "may not have more than one field specified at a time"));
             }
-            (Some(found), None) if found.name.is_empty() => {
-                causes.push(Cause::required(format!("{at}.configMapRef.name"), ""));
-            }
-            (None, Some(found)) if found.name.is_empty() => {
-                causes.push(Cause::required(format!("{at}.secretRef.name"), ""));
-            }
-            _ => {}
+            (Some(found), None) => causes.extend(subdomain(&format!("{at}.configMapRef.name"), &found.name)),
+            (None, Some(found)) => causes.extend(subdomain(&format!("{at}.secretRef.name"), &found.name)),
         }
     }
     causes
@@ -169,9 +165,7 @@ fn sources(source: &EnvVarSource, path: &str) -> Vec<Cause> {
     let config = source.config_map_key_ref.as_ref().map(|found| ("configMapKeyRef", &found.name, &found.key));
     let secret = source.secret_key_ref.as_ref().map(|found| ("secretKeyRef", &found.name, &found.key));
     for (field, name, key) in config.into_iter().chain(secret) {
-        if name.is_empty() {
-            causes.push(Cause::required(format!("{path}.{field}.name"), ""));
-        }
+        causes.extend(subdomain(&format!("{path}.{field}.name"), name));
         if key.is_empty() {
             causes.push(Cause::required(format!("{path}.{field}.key"), ""));
         } else {

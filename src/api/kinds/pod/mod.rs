@@ -96,6 +96,9 @@ impl Kind for Pod {
     }
 
     fn prepare_create(object: &mut Value) {
+        if object.int("spec.terminationGracePeriodSeconds").is_some_and(i64::is_negative) {
+            set(object, "spec.terminationGracePeriodSeconds", 1);
+        }
         let qos = crate::pod::qos_class(object.at("spec"));
         set(object, "status", json!({ "phase": "Pending", "qosClass": qos }));
     }

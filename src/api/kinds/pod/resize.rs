@@ -1,12 +1,33 @@
 //! A pod that is to run with other limits: the part `resize`.
 
+use crate::kinds::check::{one_of, text};
 use crate::pod::qos_class;
 use crate::status::Cause;
 use crate::value::{At, copy, list_mut};
-use k8s_openapi::api::core::v1::{Container, Pod};
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use serde_json::{Value, json};
+use std::collections::HashSet;
 
 const MUTABLE: [&str; 2] = ["cpu", "memory"];
+
+/// What is wrong with a container's `resizePolicy`.
+pub fn policies(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause> {
+    let (mut causes, mut seen) = (Vec::new(), HashSet::new());
+    for (index, policy) in container.resize_policy.iter().flatten().enumerate() {
+        let at = format!("{path}.resizePolicy[{index}]");
+        let (resource, restart) = (&policy.resource_name, &policy.restart_policy);
+        if !seen.insert(resource) {
+            causes.push(Cause::duplicate(&at, resource.as_str()));
+        }
+        causes.extend(one_of(&format!("{at}.resourceName"), &Some(resource.clone()), &MUTABLE));
+        let at = format!("{at}.restartPolicy");
+        causes.extend(one_of(&at, &Some(restart.clone()), &["NotRequired", "RestartContainer"]));
+        if restart == "RestartContainer" && text(&spec.restart_policy) == "Never" {
+            causes.push(Cause::invalid(at, restart.as_str(), "must be 'NotRequired' when `restartPolicy` is 'Never'"));
+        }
+    }
+    causes
+}
 
 /// Takes what containers ask for from `object`, and all else from the pod as it is.
 pub fn restrict(object: &mut Value, old: &Value) {

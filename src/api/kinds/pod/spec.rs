@@ -64,7 +64,6 @@ pub fn validate_spec(spec: &PodSpec, path: &str) -> Vec<Cause> {
     causes.extend(subdomain(format!("{path}.serviceAccountName"), &spec.service_account_name));
     causes.extend(subdomain(format!("{path}.priorityClassName"), &spec.priority_class_name));
     causes.extend(subdomain(format!("{path}.runtimeClassName"), &spec.runtime_class_name));
-    causes.extend(subdomain(format!("{path}.schedulerName"), &spec.scheduler_name));
     causes.extend(label(format!("{path}.hostname"), &spec.hostname));
     causes.extend(label(format!("{path}.subdomain"), &spec.subdomain));
     causes.extend(maybe_one_of(
@@ -123,6 +122,11 @@ fn dns(spec: &PodSpec, path: &str) -> Vec<Cause> {
     let at = format!("{path}.dnsConfig.searches");
     if searches.len() > 32 {
         causes.push(Cause::invalid(&at, json!(searches), "must not have more than 32 search paths"));
+    }
+    for (index, search) in searches.iter().enumerate().filter(|(_, search)| **search != ".") {
+        // Names of services begin with an underscore, and capitals mean nothing to a resolver.
+        let plain = search.strip_suffix('.').unwrap_or(search).replace('_', "a").to_lowercase();
+        causes.extend(invalid_each(&format!("{at}[{index}]"), search, format::dns_subdomain(&plain)));
     }
     // With a space between two.
     if searches.iter().map(|search| search.len() + 1).sum::<usize>() > 2049 {

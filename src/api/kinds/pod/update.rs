@@ -1,9 +1,11 @@
 //! What may change in a pod that exists.
 
+use crate::cause::invalid_each;
 use crate::fencing::ANNOTATION;
+use crate::format;
 use crate::kind::Subresource;
 use crate::status::Cause;
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, Toleration};
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodStatus, Toleration};
 
 const MAY_CHANGE: &str = "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
@@ -15,8 +17,37 @@ pub fn validate(new: &Pod, old: &Pod, part: Option<Subresource>) -> Vec<Cause> {
         None => main(spec, was).into_iter().chain(fencing(new, old)).collect(),
         Some(Subresource::EphemeralContainers) => ephemeral(spec, was),
         Some(Subresource::Resize) => super::resize::validate(new, old),
+        Some(Subresource::Status) => {
+            let mut causes = new.status.as_ref().map(status).unwrap_or_default();
+            if !causes.is_empty() {
+                // What an earlier release took must not keep a node from reporting.
+                let before = old.status.as_ref().map(status).unwrap_or_default();
+                causes.retain(|cause| !before.contains(cause));
+            }
+            causes
+        }
         _ => Vec::new(),
     }
+}
+
+/// Others act on the addresses and names in a status.
+fn status(status: &PodStatus) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let first = status.pod_ip.iter().map(|ip| ("status.podIP", ip));
+    let of_pod = status.pod_ips.iter().flatten().map(|one| ("status.podIPs", &one.ip));
+    let of_host = status.host_ips.iter().flatten().map(|one| ("status.hostIPs", &one.ip));
+    for (field, ip) in first.chain(of_pod).chain(of_host).filter(|(_, ip)| !ip.is_empty()) {
+        causes.extend(invalid_each(field, ip, format::ip(ip)));
+    }
+    if let Some(node) = status.nominated_node_name.as_deref().filter(|node| !node.is_empty()) {
+        causes.extend(invalid_each("status.nominatedNodeName", node, format::dns_subdomain(node)));
+    }
+    for (index, condition) in status.conditions.iter().flatten().enumerate() {
+        for why in format::qualified_name(&condition.type_) {
+            causes.push(Cause::invalid(format!("status.conditions[{index}].type"), condition.type_.as_str(), why));
+        }
+    }
+    causes
 }
 
 /// Ephemeral containers are added, and stay as they are.

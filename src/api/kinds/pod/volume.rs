@@ -7,7 +7,7 @@ use crate::format;
 use crate::kinds::claim;
 use crate::kinds::volume::{no_parent, sources};
 use crate::status::Cause;
-use k8s_openapi::api::core::v1::{Container, KeyToPath, PodSpec, Volume};
+use k8s_openapi::api::core::v1::{Container, KeyToPath, PodSpec, Volume, VolumeMount};
 use serde_json::json;
 use std::collections::HashSet;
 
@@ -146,6 +146,7 @@ pub fn mounts(container: &Container, path: &str, volumes: &HashSet<String>) -> V
             let detail = "subPathExpr and subPath are mutually exclusive";
             causes.push(Cause::invalid(format!("{at}.subPathExpr"), expression, detail));
         }
+        causes.extend(recursive_read_only(mount, &format!("{at}.recursiveReadOnly")));
         if let Some(propagation) = &mount.mount_propagation {
             let supported = ["Bidirectional", "HostToContainer", "None"];
             if !supported.contains(&propagation.as_str()) {
@@ -156,6 +157,52 @@ pub fn mounts(container: &Container, path: &str, volumes: &HashSet<String>) -> V
                 let detail = "Bidirectional mount propagation is available only to privileged containers";
                 causes.push(Cause::forbidden(format!("{at}.mountPropagation"), detail));
             }
+        }
+    }
+    causes
+}
+
+fn recursive_read_only(mount: &VolumeMount, path: &str) -> Vec<Cause> {
+    let mut causes = maybe_one_of(path, &mount.recursive_read_only, &["Disabled", "Enabled", "IfPossible"]);
+    if matches!(text(&mount.recursive_read_only), "Enabled" | "IfPossible") {
+        if mount.read_only != Some(true) {
+            causes.push(Cause::forbidden(path, "may only be specified when readOnly is true"));
+        }
+        if !matches!(text(&mount.mount_propagation), "" | "None") {
+            causes.push(Cause::forbidden(path, "may only be specified when mountPropagation is None or not specified"));
+        }
+    }
+    causes
+}
+
+/// Block devices of one container.
+pub fn devices(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause> {
+    let (mut causes, mut names, mut places) = (Vec::new(), HashSet::new(), HashSet::new());
+    let mounts = container.volume_mounts.as_deref().unwrap_or_default();
+    for (index, device) in container.volume_devices.iter().flatten().enumerate() {
+        let (name, at) = (device.name.as_str(), format!("{path}.volumeDevices[{index}].name"));
+        match spec.volumes.iter().flatten().find(|volume| volume.name == name) {
+            _ if name.is_empty() => causes.push(Cause::required(at, "")),
+            _ if !names.insert(name) => causes.push(Cause::invalid(at, name, "must be unique")),
+            _ if mounts.iter().any(|mount| mount.name == name) => {
+                causes.push(Cause::invalid(at, name, "must not already exist in volumeMounts"));
+            }
+            None => causes.push(Cause::not_found(at, name)),
+            Some(volume) if volume.persistent_volume_claim.is_none() && volume.ephemeral.is_none() => {
+                let why = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
+                causes.push(Cause::invalid(at, name, why));
+            }
+            Some(_) => {}
+        }
+        let (place, at) = (device.device_path.as_str(), format!("{path}.volumeDevices[{index}].devicePath"));
+        if place.is_empty() {
+            causes.push(Cause::required(at, ""));
+        } else if !places.insert(place) {
+            causes.push(Cause::invalid(at, place, "must be unique"));
+        } else if mounts.iter().any(|mount| mount.mount_path == place) {
+            causes.push(Cause::invalid(at, place, "must not already exist as a path in volumeMounts"));
+        } else {
+            causes.extend(no_parent(place, &at));
         }
     }
     causes

@@ -3,6 +3,7 @@
 use super::info;
 use crate::kind::{Column, Kind, KindInfo};
 use crate::kinds::columns::{self, CREATED, NAME};
+use crate::kinds::template::label_selector;
 use crate::status::Cause;
 use k8s_openapi::api::rbac::v1 as rbac;
 use serde_json::Value;
@@ -49,6 +50,10 @@ impl Kind for ClusterRole {
         {
             let detail = "at least one clusterRoleSelector required if aggregationRule is non-nil";
             causes.push(Cause::required("aggregationRule.clusterRoleSelectors", detail));
+        }
+        let selectors = object.aggregation_rule.iter().flat_map(|rule| rule.cluster_role_selectors.iter().flatten());
+        for (at, selector) in selectors.enumerate() {
+            causes.extend(label_selector(selector, &format!("aggregationRule.clusterRoleSelectors[{at}]")));
         }
         causes
     }

@@ -7,6 +7,7 @@ mod budgets;
 mod certificates;
 mod cron_jobs;
 mod daemons;
+mod details;
 mod extreme;
 mod networking;
 mod others;
