@@ -41,6 +41,7 @@ pub mod quantity;
 pub mod quota;
 pub mod references;
 pub mod registry;
+pub mod reviews;
 pub mod schema;
 pub mod selector;
 pub mod simulation;

@@ -4,6 +4,7 @@ use super::paths;
 use super::schemas::Schemas;
 use crate::kind::{KindInfo, Strategy};
 use crate::registry;
+use crate::reviews::REVIEWS;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
@@ -38,7 +39,8 @@ pub(super) fn hash(text: &str) -> String {
 /// All documents. `version` is the server's (`v1.36.0`); `server_side_apply` says whether `PATCH` takes apply patches.
 /// Worth keeping: making them takes long.
 pub fn documents(version: &str, server_side_apply: bool) -> Vec<Document> {
-    let paths: BTreeSet<String> = registry::all().iter().map(|strategy| path(strategy.info())).collect();
+    let kinds = registry::all().iter().map(|strategy| strategy.info()).chain(REVIEWS);
+    let paths: BTreeSet<String> = kinds.map(path).collect();
     let schemas = Schemas::new();
     paths
         .into_iter()
@@ -55,6 +57,9 @@ fn document(schemas: &Schemas, at: &str, version: &str, server_side_apply: bool)
     let mut all = Map::new();
     for strategy in &kinds {
         paths::add(&mut all, &format!("/{at}"), *strategy, server_side_apply);
+    }
+    for review in REVIEWS.iter().filter(|review| path(review) == at) {
+        paths::add_review(&mut all, &format!("/{at}"), review);
     }
     let all = Value::Object(all);
     let schemas = schemas.reachable(&all);
@@ -160,6 +165,15 @@ mod tests {
         let content = patch["requestBody"]["content"].as_object().unwrap();
         assert!(content.contains_key("application/strategic-merge-patch+json"));
         assert!(!content.contains_key("application/apply-patch+yaml"));
+    }
+
+    #[test]
+    fn reviews_can_be_explained() {
+        let all = documents("v1.36.0", true);
+        let found = &all.iter().find(|document| document.path == "apis/authorization.k8s.io/v1").unwrap().value;
+        let local = &found["paths"]["/apis/authorization.k8s.io/v1/namespaces/{namespace}/localsubjectaccessreviews"];
+        assert_eq!(local["post"]["x-kubernetes-group-version-kind"]["kind"], "LocalSubjectAccessReview");
+        assert!(found["components"]["schemas"]["io.k8s.api.authorization.v1.ResourceAttributes"].is_object());
     }
 
     #[test]

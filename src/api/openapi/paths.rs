@@ -1,7 +1,7 @@
 //! Paths: every resource and its parts, with the operations that are served.
 
 use super::operations::{About, capitalized};
-use crate::kind::{Schema, Strategy, Subresource};
+use crate::kind::{KindInfo, Schema, Strategy, Subresource};
 use serde_json::{Map, Value, json};
 
 fn segment(name: &str, description: &str) -> Value {
@@ -42,7 +42,7 @@ pub(super) fn add(paths: &mut Map<String, Value>, base: &str, kind: &dyn Strateg
     if info.namespaced {
         paths.insert(collection, item(&[], vec![("get", own.list("ForAllNamespaces"))]));
         collection = format!("{base}/namespaces/{{namespace}}/{}", info.plural);
-        segments.push(segment("namespace", "object name and auth scope, such as for teams and projects"));
+        segments.push(namespace());
         own = about(format!("Namespaced{}", info.kind));
     }
     let mut operations = vec![("get", own.list("")), ("post", own.post())];
@@ -60,6 +60,29 @@ pub(super) fn add(paths: &mut Map<String, Value>, base: &str, kind: &dyn Strateg
         about.words = format!("{path} of the specified {}", info.kind);
         paths.insert(format!("{collection}/{{name}}/{path}"), item(&segments, operations_of(*part, about)));
     }
+}
+
+/// Adds the one path of a kind that is only ever created.
+pub(super) fn add_review(paths: &mut Map<String, Value>, base: &str, info: &KindInfo) {
+    let (scope, within, segments) = match info.namespaced {
+        true => ("Namespaced", "/namespaces/{namespace}", vec![namespace()]),
+        false => ("", "", Vec::new()),
+    };
+    let about = About {
+        info,
+        identity: [info.group, info.version, info.kind],
+        definition: info.definition(),
+        name: format!("{scope}{}", info.kind),
+        words: String::new(),
+        server_side_apply: false,
+        merges_lists: false,
+        returns_deleted: false,
+    };
+    paths.insert(format!("{base}{within}/{}", info.plural), item(&segments, vec![("post", about.post())]));
+}
+
+fn namespace() -> Value {
+    segment("namespace", "object name and auth scope, such as for teams and projects")
 }
 
 /// The methods of a part, and what they are about.

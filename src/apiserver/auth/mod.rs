@@ -20,7 +20,7 @@ pub use certificate::{ClientCertificates, user_of};
 pub(crate) use front_proxy::{EXTRA, GROUP, USER};
 pub(crate) use impersonate::impersonated;
 pub(crate) use rbac::{Rbac, Rule, uncovered};
-pub(crate) use reviews::{GROUPS as REVIEW_GROUPS, Judge, REVIEWS, review};
+pub(crate) use reviews::{Judge, review};
 pub use sender::Unknown;
 pub use tokens::PodToken;
 pub(crate) use tokens::{OF_PODS, Requested, TokenKeys, issue};

@@ -1,23 +1,11 @@
 //! Reviews, which are answered and never stored: `kubectl auth whoami` and `kubectl auth can-i`, and what services ask of others.
 
 use super::{Access, Attributes, Decision, MASTERS, Rule, UserInfo};
+use raftsman_api::reviews::REVIEWS;
 use raftsman_api::status::{Cause, Status};
 use raftsman_api::value::{At, set, set_default};
 use raftsman_state::View;
 use serde_json::{Value, json};
-
-/// The groups of reviews.
-pub(crate) const GROUPS: [&str; 2] = ["authentication.k8s.io", "authorization.k8s.io"];
-
-/// Every review: group, kind, plural, and whether it lives in a namespace.
-pub(crate) const REVIEWS: &[(&str, &str, &str, bool)] = &[
-    (GROUPS[0], "SelfSubjectReview", "selfsubjectreviews", false),
-    (GROUPS[0], "TokenReview", "tokenreviews", false),
-    (GROUPS[1], "LocalSubjectAccessReview", "localsubjectaccessreviews", true),
-    (GROUPS[1], "SelfSubjectAccessReview", "selfsubjectaccessreviews", false),
-    (GROUPS[1], "SelfSubjectRulesReview", "selfsubjectrulesreviews", false),
-    (GROUPS[1], "SubjectAccessReview", "subjectaccessreviews", false),
-];
 
 /// By what reviews are answered.
 pub(crate) struct Judge<'a> {
@@ -36,10 +24,9 @@ pub(crate) fn review(
     user: &UserInfo,
     body: &Value,
 ) -> Option<Result<Value, Status>> {
-    let (group, kind, plural, _) = *REVIEWS
-        .iter()
-        .find(|(own, _, name, local)| (*own, *name, *local) == (group, plural, !namespace.is_empty()))?;
-    Some(answer(judge, group, kind, plural, namespace, user, body))
+    let info =
+        REVIEWS.iter().find(|one| (one.group, one.plural, one.namespaced) == (group, plural, !namespace.is_empty()))?;
+    Some(answer(judge, info.group, info.kind, info.plural, namespace, user, body))
 }
 
 fn answer(
@@ -168,6 +155,7 @@ fn attributes(body: &Value) -> Result<Attributes, Cause> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use raftsman_api::reviews::GROUPS;
 
     fn asked(plural: &str, namespace: &str, spec: Value) -> Result<Value, Status> {
         let admin = UserInfo::new("admin", [MASTERS.to_owned()]);

@@ -3,7 +3,7 @@
 
 use super::answer::{self, Answer};
 use super::front::{Asked, Front};
-use super::negotiate::{self, Shape};
+use super::negotiate::{self, Format, Shape};
 use super::table;
 use raftsman_api::kind::Column;
 use raftsman_api::status::Status;
@@ -44,29 +44,29 @@ pub(super) fn components(front: &Front, name: &str, asked: &Asked) -> Result<Ans
         return Err(Status::not_found("", PLURAL, name));
     }
     let format = negotiate::format(&asked.headers)?;
-    let answer = shaped(&chosen, !name.is_empty(), format.shape);
+    let answer = shaped(&chosen, !name.is_empty(), format);
     Ok(answer::text(200, format, asked.params.flag("pretty")?.unwrap_or(false), answer.to_string().into()))
 }
 
-fn shaped(chosen: &[Component], one: bool, shape: Shape) -> Value {
+fn shaped(chosen: &[Component], one: bool, format: Format) -> Value {
     let mut objects: Vec<Value> = chosen.iter().map(object).collect();
-    if shape == Shape::Table {
+    if format.shape == Shape::Table {
         let columns: Vec<Value> = COLUMNS.iter().map(Column::definition).collect();
         let row = |(component, object): (&Component, &Value)| {
             let (status, error) =
                 component.1.as_ref().map_or_else(|why| ("Unhealthy", why.as_str()), |_| ("Healthy", ""));
             let message = if error.is_empty() { "ok" } else { "" };
-            json!({ "cells": [component.0, status, message, error], "object": table::metadata(object) })
+            json!({ "cells": [component.0, status, message, error], "object": table::metadata(object, format) })
         };
         let rows: Vec<Value> = chosen.iter().zip(&objects).map(row).collect();
         return json!({
-            "kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": {}, "columnDefinitions": columns, "rows": rows,
+            "kind": "Table", "apiVersion": format.meta(), "metadata": {}, "columnDefinitions": columns, "rows": rows,
         });
     }
     let (mut version, mut kind) = ("v1", "ComponentStatusList");
-    if shape == Shape::Metadata {
-        objects = objects.iter().map(table::metadata).collect();
-        (version, kind) = ("meta.k8s.io/v1", "PartialObjectMetadataList");
+    if format.shape == Shape::Metadata {
+        objects = objects.iter().map(|object| table::metadata(object, format)).collect();
+        (version, kind) = (format.meta(), "PartialObjectMetadataList");
     }
     match objects.pop() {
         Some(object) if one => object,
@@ -92,15 +92,21 @@ mod tests {
     #[test]
     fn a_part_that_fails_says_why() {
         let all = [("scheduler", Ok(())), ("store", Err("no quorum".to_owned()))];
-        let table = shaped(&all, false, Shape::Table);
+        let table = shaped(&all, false, Format { shape: Shape::Table, ..Format::default() });
         assert_eq!(table["rows"][0]["cells"], json!(["scheduler", "Healthy", "ok", ""]));
         assert_eq!(table["rows"][1]["cells"], json!(["store", "Unhealthy", "", "no quorum"]));
-        let list = shaped(&all, false, Shape::Object);
+        let list = shaped(&all, false, Format { shape: Shape::Object, ..Format::default() });
         assert_eq!(
             (list["items"][1]["conditions"][0]["error"].as_str(), &list["items"][2]),
             (Some("no quorum"), &Value::Null)
         );
-        assert_eq!(shaped(&all[..1], true, Shape::Object)["metadata"]["name"], "scheduler");
-        assert_eq!(shaped(&all[..1], true, Shape::Metadata)["kind"], "PartialObjectMetadata");
+        assert_eq!(
+            shaped(&all[..1], true, Format { shape: Shape::Object, ..Format::default() })["metadata"]["name"],
+            "scheduler"
+        );
+        assert_eq!(
+            shaped(&all[..1], true, Format { shape: Shape::Metadata, ..Format::default() })["kind"],
+            "PartialObjectMetadata"
+        );
     }
 }

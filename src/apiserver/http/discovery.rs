@@ -1,12 +1,15 @@
 //! What is served: the old lists and the aggregated form, both from the kinds of the moment.
 
 use super::components;
-use crate::auth::REVIEWS;
 use crate::usage;
-use raftsman_api::kind::{KindInfo, Subresource};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use raftsman_api::kind::{KindInfo, Strategy, Subresource};
 use raftsman_api::registry::Kinds;
+use raftsman_api::reviews::REVIEWS;
 use raftsman_api::version::Priority;
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 
 const VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
@@ -98,15 +101,24 @@ fn resources(kinds: &Kinds) -> Vec<Resource> {
     all.push(bindings);
     let components = review("", "ComponentStatus", components::PLURAL, "componentstatus");
     all.push(Resource { short_names: &["cs"], verbs: &["get", "list"], ..components });
-    for (group, kind, plural, namespaced) in REVIEWS.iter().copied() {
-        all.push(Resource { namespaced, ..review(group, kind, plural, plural.trim_end_matches('s')) });
+    for one in REVIEWS {
+        all.push(Resource { namespaced: one.namespaced, ..review(one.group, one.kind, one.plural, one.singular) });
     }
     for (kind, plural, namespaced) in [("NodeMetrics", "nodes", false), ("PodMetrics", "pods", true)] {
         let verbs: &[&str] = &["get", "list"];
         let created = review(usage::GROUP, kind, plural, "");
         all.push(Resource { version: usage::VERSION, namespaced, verbs, ..created });
     }
+    // `kubectl get all` prints kinds in this order.
+    all.sort_by_key(|one| one.plural);
     all
+}
+
+/// Changes with the version in which a kind is stored: who migrates stored objects looks at it.
+fn storage_hash(kind: &dyn Strategy) -> String {
+    let info = kind.stored_as().map_or(kind.info(), |stored| stored.info());
+    let sum = Sha256::digest(format!("{}/{}/{}", info.group, info.version, info.kind));
+    STANDARD.encode(sum.get(..8).unwrap_or_default())
 }
 
 /// Named groups and their versions, each group's best first. Each has resources: clients keep no discovery that holds an empty group.
@@ -171,6 +183,9 @@ pub(crate) fn resource_list(kinds: &Kinds, group: &str, version: &str) -> Option
         }
         if !one.categories.is_empty() {
             entry["categories"] = one.categories.into();
+        }
+        if let Some(kind) = kinds.by_resource(group, version, one.plural) {
+            entry["storageVersionHash"] = storage_hash(&**kind).into();
         }
         list.push(entry);
         for part in one.parts {

@@ -138,6 +138,12 @@ impl Front {
         if let Some(file) = dashboard::answer(&path, request.method(), request.headers()) {
             return file;
         }
+        // Of requests for objects, some last as long as they like, and those to a proxy have parameters of their own.
+        if !matches!(path, Path::Resource(_) | Path::Operation(_) | Path::Backup | Path::StoreStatus)
+            && let Err(status) = params.timeout()
+        {
+            return answer::refusal(&status);
+        }
         match &path {
             Path::Health(path) => {
                 return health::health(path, params.has("verbose"), &self.checks(path));

@@ -9,6 +9,8 @@ pub(crate) type Check = (&'static str, Result<(), String>);
 /// The answer to a health path such as `readyz` or `readyz/raft`.
 pub(crate) fn health(path: &str, verbose: bool, checks: &[Check]) -> Answer {
     let (endpoint, one) = path.split_once('/').unwrap_or((path, ""));
+    // Monitors ask Kubernetes for its store by this name.
+    let one = if one == "etcd" && endpoint == "readyz" { "raft" } else { one };
     let considered: Vec<&Check> = checks.iter().filter(|(name, _)| one.is_empty() || *name == one).collect();
     if !one.is_empty() && considered.is_empty() {
         return bytes(404, "text/plain; charset=utf-8", format!("{endpoint} has no check {one:?}\n"));

@@ -413,3 +413,23 @@ async fn who_may_list_one_object_may_select_it_and_no_other() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_timeout_is_a_duration_and_ends_no_watch() {
+    let c = client().await;
+    for path in ["/version", "/api/v1/pods"] {
+        assert_eq!(c.send("GET", &format!("{path}?timeout=soon"), &[], "").await.code, 400, "{path}");
+        assert_eq!(c.send("GET", &format!("{path}?timeout=0s"), &[], "").await.code, 200, "{path}");
+    }
+    assert_eq!(c.open("GET", "/api/v1/pods?watch=1&timeout=soon", &[], "").await.status(), 200);
+}
+
+#[tokio::test]
+async fn discovery_is_in_order_and_tells_how_kinds_are_stored() {
+    let c = client().await;
+    let apps = c.send("GET", "/apis/apps/v1", &[], "").await.json();
+    let all = apps["resources"].as_array().unwrap();
+    let place = |name: &str| all.iter().position(|one| one["name"] == name).unwrap();
+    assert!(place("deployments") < place("replicasets"));
+    assert_eq!(all[place("deployments")]["storageVersionHash"], "8aSe+NMegvE=");
+}

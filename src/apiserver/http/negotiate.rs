@@ -43,6 +43,15 @@ pub(crate) struct Format {
     pub shape: Shape,
     /// gzip may be used.
     pub gzip: bool,
+    /// Tables and metadata are asked for in `v1beta1`, which has the same fields.
+    pub beta: bool,
+}
+
+impl Format {
+    /// The `apiVersion` of tables and metadata.
+    pub(crate) fn meta(self) -> &'static str {
+        if self.beta { "meta.k8s.io/v1beta1" } else { "meta.k8s.io/v1" }
+    }
 }
 
 /// One entry of `Accept`.
@@ -138,7 +147,8 @@ fn formats(headers: &HeaderMap) -> impl Iterator<Item = Format> {
             cbor::CONTENT_TYPE => Encoding::Cbor,
             _ => return None,
         };
-        let known = media.param("g") == "meta.k8s.io" && media.param("v") == "v1";
+        let beta = media.param("v") == "v1beta1" && !encoding.is_binary();
+        let known = media.param("g") == "meta.k8s.io" && (beta || media.param("v") == "v1");
         let shape = match media.param("as") {
             "" => Shape::Object,
             // A table is only text, for Kubernetes either.
@@ -146,7 +156,7 @@ fn formats(headers: &HeaderMap) -> impl Iterator<Item = Format> {
             "PartialObjectMetadata" | "PartialObjectMetadataList" if known => Shape::Metadata,
             _ => return None,
         };
-        Some(Format { encoding, shape, gzip })
+        Some(Format { encoding, shape, gzip, beta })
     })
 }
 
@@ -166,6 +176,7 @@ mod tests {
     fn the_first_form_that_is_offered_wins() {
         let table = of("application/json;as=Table;v=v1;g=meta.k8s.io,application/json").unwrap();
         assert_eq!(table.shape, Shape::Table);
+        assert_eq!(of("application/json;as=Table;v=v1beta1;g=meta.k8s.io").unwrap().meta(), "meta.k8s.io/v1beta1");
         // An unknown version of the table falls back to the object.
         assert_eq!(of("application/json;as=Table;v=v9;g=meta.k8s.io,application/json").unwrap().shape, Shape::Object);
         assert_eq!(of("application/yaml").unwrap().encoding, Encoding::Yaml);

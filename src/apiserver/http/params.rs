@@ -2,7 +2,9 @@
 
 use crate::write::{FieldValidation, Propagation};
 use percent_encoding::percent_decode_str;
+use raftsman_api::duration;
 use raftsman_api::status::{Cause, Status};
+use std::time::Duration;
 
 /// A request's query, decoded.
 #[derive(Debug, Clone, Default)]
@@ -55,6 +57,22 @@ impl Params {
         match self.text(name) {
             "" => Ok(None),
             text => text.parse().map(Some).map_err(|_| Status::bad_request(format!("{name}: {text:?} is no integer"))),
+        }
+    }
+
+    /// How long the client waits for its answer; `None` if it does not say.
+    ///
+    /// # Errors
+    /// 400 for what is no duration.
+    pub(crate) fn timeout(&self) -> Result<Option<Duration>, Status> {
+        let text = self.text("timeout");
+        let why = || format!("invalid timeout specified in the request URL: {text:?} is no duration such as 30s");
+        match text {
+            _ if text.is_empty() || text.starts_with('-') => Ok(None),
+            _ => {
+                Ok(Some(duration::parse(text).ok_or_else(|| Status::bad_request(why()))?)
+                    .filter(|time| !time.is_zero()))
+            }
         }
     }
 

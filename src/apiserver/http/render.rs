@@ -52,9 +52,9 @@ pub(crate) fn object_json(kind: &dyn Strategy, object: &Object, form: Form, now:
         Shape::Object => whole(kind, object),
         Shape::Metadata => {
             let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
-            table::metadata(&value).to_string().into()
+            table::metadata(&value, form.format).to_string().into()
         }
-        Shape::Table => one_row(kind, object, form.include, now, true),
+        Shape::Table => one_row(kind, object, form, now, true),
     }
 }
 
@@ -66,10 +66,10 @@ fn whole(kind: &dyn Strategy, object: &Object) -> Bytes {
     }
 }
 
-fn one_row(kind: &dyn Strategy, object: &Object, include: Include, now: &str, columns: bool) -> Bytes {
+fn one_row(kind: &dyn Strategy, object: &Object, form: Form, now: &str, columns: bool) -> Bytes {
     let metadata = json!({ "resourceVersion": object.revision.to_string() });
-    let row = table::row(kind, object, include, now);
-    format!("{}{row}]}}", table::head(kind, &metadata, columns)).into()
+    let row = table::row(kind, object, form, now);
+    format!("{}{row}]}}", table::head(kind, form.format, &metadata, columns)).into()
 }
 
 /// One object in protobuf, straight from its JSON; `None` if its kind has none.
@@ -122,7 +122,7 @@ impl Iterator for Pieces {
             }
             match self.form.format.shape {
                 Shape::Table => {
-                    let row = table::row(&*self.kind, &object, self.form.include, &self.now);
+                    let row = table::row(&*self.kind, &object, self.form, &self.now);
                     out.extend_from_slice(row.to_string().as_bytes());
                 }
                 _ => out.extend_from_slice(&object_json(&*self.kind, &object, self.form, &self.now)),
@@ -143,7 +143,7 @@ pub(crate) async fn list(target: &Target, listing: Listing, form: Form, now: Str
         metadata["remainingItemCount"] = remaining.into();
     }
     let (kind, api_version) = match form.format.shape {
-        Shape::Metadata => ("PartialObjectMetadataList".to_owned(), "meta.k8s.io/v1".to_owned()),
+        Shape::Metadata => ("PartialObjectMetadataList".to_owned(), form.format.meta().to_owned()),
         _ => (format!("{}List", info.kind), info.api_version()),
     };
     if form.format.encoding == Encoding::Protobuf {
@@ -170,7 +170,7 @@ pub(crate) async fn list(target: &Target, listing: Listing, form: Form, now: Str
         return streamed(joined(std::iter::once(head).chain(items), DECODED), cbor::CONTENT_TYPE, gzip);
     }
     let head = match form.format.shape {
-        Shape::Table => table::head(&*target.kind, &metadata, true),
+        Shape::Table => table::head(&*target.kind, form.format, &metadata, true),
         _ => format!("{{\"kind\":\"{kind}\",\"apiVersion\":\"{api_version}\",\"metadata\":{metadata},\"items\":["),
     };
     let pieces = Pieces {
@@ -273,7 +273,7 @@ pub(crate) fn event_line(kind: &dyn Strategy, event: &Event, form: Form, now: &s
         _ if form.format.encoding == Encoding::Protobuf => {
             return frame(event.kind.word(), object_protobuf(kind, &event.object, form.format.shape));
         }
-        Shape::Table => one_row(kind, &event.object, form.include, now, columns),
+        Shape::Table => one_row(kind, &event.object, form, now, columns),
         _ => object_json(kind, &event.object, form, now),
     };
     line(event.kind.word(), &object, form.format)
@@ -312,9 +312,10 @@ pub(crate) fn bookmark(kind: &dyn Strategy, revision: u64, initial_end: bool, fo
     }
     let info = kind.info();
     let object = match form.format.shape {
-        Shape::Table => format!("{}]}}", table::head(kind, &metadata, false)),
+        Shape::Table => format!("{}]}}", table::head(kind, form.format, &metadata, false)),
         Shape::Metadata => {
-            json!({ "kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": metadata }).to_string()
+            json!({ "kind": "PartialObjectMetadata", "apiVersion": form.format.meta(), "metadata": metadata })
+                .to_string()
         }
         Shape::Object => {
             json!({ "kind": info.kind, "apiVersion": info.api_version(), "metadata": metadata }).to_string()

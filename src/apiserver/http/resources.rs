@@ -6,7 +6,7 @@ use super::intake::{self, Bounds};
 use super::negotiate::Shape;
 use super::path::{Empty, ResourcePath};
 use super::{Params, components, negotiate, table, verbs, writes};
-use crate::auth::{Attributes, Judge, REVIEW_GROUPS, UserInfo, review};
+use crate::auth::{Attributes, Judge, UserInfo, review};
 use crate::fairness::{About, Question, Seat, Work};
 use crate::reach::Named;
 use crate::stream::{Proxied, proxy};
@@ -18,11 +18,13 @@ use hyper::body::Body as HttpBody;
 use raftsman_api::kind::Subresource;
 use raftsman_api::selector::selected_name;
 use raftsman_api::status::Status;
-use raftsman_api::time;
+use raftsman_api::{reviews, time};
 use raftsman_state::{Resource, View};
 use std::error::Error;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
+use tokio::time::timeout;
 
 /// What is done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,6 +127,10 @@ where
     // These last for as long as their clients want, and are for few.
     let streams = verb == Verb::Connect || matches!(path.part.as_str(), "log" | "proxy");
     let long = streams || verb == Verb::Watch;
+    let patience = match if long { Ok(None) } else { params.timeout() } {
+        Ok(patience) => patience,
+        Err(status) => return answer::refusal(&status),
+    };
     let _counted = (!long).then(|| front.metrics.answering());
     let asked = (!streams).then(|| {
         let (group, plural, part) = (&path.group, &path.plural, &path.part);
@@ -139,9 +145,13 @@ where
     let answer = match asked {
         None => dispatch(front, verb, path, params, user, request, None).await.unwrap_or_else(refused),
         Some((class, standing)) => {
-            let answer = match standing.seat().await {
-                Ok(seat) => dispatch(front, verb, path, params, user, request, Some(seat)).await,
-                Err(status) => Err(status),
+            let answering = pin!(async {
+                let seat = standing.seat().await?;
+                dispatch(front, verb, path, params, user, request, Some(seat)).await
+            });
+            let answer = match patience {
+                Some(patience) => timeout(patience, answering).await.unwrap_or_else(|_| Err(too_late())),
+                None => answering.await,
             };
             class.mark(answer.unwrap_or_else(refused))
         }
@@ -153,6 +163,10 @@ where
         (!long).then(|| begun.elapsed()),
     );
     answer::with_warnings(answer, Vec::from_iter(deprecation))
+}
+
+fn too_late() -> Status {
+    Status::new(504, "Timeout", "Timeout: request did not complete within the allotted timeout")
 }
 
 fn refused(status: Status) -> Answer {
@@ -298,7 +312,7 @@ where
     B: HttpBody<Data = Bytes> + Send + 'static,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    if REVIEW_GROUPS.contains(&path.group.as_str()) && path.version == "v1" {
+    if reviews::GROUPS.contains(&path.group.as_str()) && path.version == "v1" {
         let body = intake::read(body, Bounds::USER).await?;
         let json = intake::object(&asked.headers, &body, &mut WriteOptions::default())?;
         let now = time::from_system(SystemTime::now()).as_second();
@@ -307,7 +321,7 @@ where
             Some(answer) => {
                 let format = negotiate::without_tables(&asked.headers)?;
                 let answer = match format.shape {
-                    Shape::Metadata => table::metadata(&answer?),
+                    Shape::Metadata => table::metadata(&answer?, format),
                     _ => answer?,
                 };
                 Ok(Some(answer::text(201, format, false, answer.to_string().into())))

@@ -1,5 +1,7 @@
 //! `kubectl get`'s tables and metadata-only forms.
 
+use super::negotiate::Format;
+use super::render::Form;
 use raftsman_api::kind::Strategy;
 use raftsman_api::value::At;
 use raftsman_state::Object;
@@ -34,29 +36,29 @@ pub(crate) fn columns(kind: &dyn Strategy) -> Value {
 }
 
 /// One row. An object that cannot be read has empty cells.
-pub(crate) fn row(kind: &dyn Strategy, object: &Object, include: Include, now: &str) -> Value {
+pub(crate) fn row(kind: &dyn Strategy, object: &Object, form: Form, now: &str) -> Value {
     let shown = kind.shown(&object.json, object.revision);
     let value: Value = shown.unwrap_or_else(|| serde_json::from_slice(&object.json).unwrap_or_default());
     let cells = kind.cells(&value, now);
-    let shown = match include {
+    let shown = match form.include {
         Include::None => Value::Null,
-        Include::Metadata => metadata(&value),
+        Include::Metadata => metadata(&value, form.format),
         Include::Object => value,
     };
     json!({ "cells": cells, "object": shown })
 }
 
 /// `PartialObjectMetadata`.
-pub(crate) fn metadata(object: &Value) -> Value {
+pub(crate) fn metadata(object: &Value, format: Format) -> Value {
     json!({
-        "kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": object.at("metadata").clone(),
+        "kind": "PartialObjectMetadata", "apiVersion": format.meta(), "metadata": object.at("metadata").clone(),
     })
 }
 
 /// A table's beginning, up to its rows: `{"kind":"Table",…,"rows":[`.
-pub(crate) fn head(kind: &dyn Strategy, list_metadata: &Value, with_columns: bool) -> String {
-    let columns = if with_columns { columns(kind) } else { json!([]) };
+pub(crate) fn head(kind: &dyn Strategy, format: Format, list_metadata: &Value, with_columns: bool) -> String {
+    let (columns, version) = (if with_columns { columns(kind) } else { Value::Null }, format.meta());
     format!(
-        "{{\"kind\":\"Table\",\"apiVersion\":\"meta.k8s.io/v1\",\"metadata\":{list_metadata},\"columnDefinitions\":{columns},\"rows\":["
+        "{{\"kind\":\"Table\",\"apiVersion\":\"{version}\",\"metadata\":{list_metadata},\"columnDefinitions\":{columns},\"rows\":["
     )
 }
