@@ -75,10 +75,8 @@ impl Catalog {
     }
 
     fn near(&self, name: &str) -> String {
-        let near = self.resources.iter().find(|resource| {
-            let plural = &resource.plural;
-            name.len() > 3 && (plural.starts_with(&name[..name.len().min(4)]) || plural.contains(name))
-        });
+        let fits = |plural: &str| name.get(..4).is_some_and(|start| plural.starts_with(start) || plural.contains(name));
+        let near = self.resources.iter().find(|resource| fits(&resource.plural));
         near.map(|resource| format!("; did you mean {}?", resource.plural)).unwrap_or_default()
     }
 }

@@ -46,6 +46,7 @@ fn types_and_names_in_all_their_forms() {
     assert!(parsed("pod/a b").unwrap_err().contains("TYPE/NAME"));
     assert!(parsed("po,deploy a").unwrap_err().contains("one type"));
     assert!(parsed("deploymnets").unwrap_err().contains("did you mean deployments?"));
+    assert!(parsed("ｐｏｄｓ").unwrap_err().contains("ｐｏｄｓ"));
 }
 
 #[test]
