@@ -1,10 +1,12 @@
 //! The cluster's certificate authority.
 
+use crate::identity::serial_number;
 use crate::profile::{CLIENT_DAYS, HOST_DAYS, HostProfile};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PublicKeyData,
 };
+use sha2::{Digest as _, Sha256};
 use std::path::{Path, PathBuf};
 
 const CA_DAYS: i64 = 10 * 365;
@@ -46,6 +48,8 @@ pub struct Authority {
     certificate: String,
     key: String,
     tokens: String,
+    /// Certificates record a time of issue after this one (Unix milliseconds).
+    issue_after: i64,
 }
 
 impl Authority {
@@ -63,7 +67,7 @@ impl Authority {
         valid_for(&mut params, CA_DAYS);
         let certificate = params.self_signed(&key).map_err(failed)?.pem();
         let tokens = KeyPair::generate().map_err(failed)?.serialize_pem();
-        Ok(Self { certificate, key: key.serialize_pem(), tokens })
+        Ok(Self { certificate, key: key.serialize_pem(), tokens, issue_after: 0 })
     }
 
     /// Reads `ca.crt`, `ca.key` and `sa.key` of a directory.
@@ -72,7 +76,7 @@ impl Authority {
             let path = dir.join(name);
             std::fs::read_to_string(&path).map_err(|error| PkiError::File { path, reason: error.to_string() })
         };
-        Ok(Self { certificate: read("ca.crt")?, key: read("ca.key")?, tokens: read("sa.key")? })
+        Ok(Self { certificate: read("ca.crt")?, key: read("ca.key")?, tokens: read("sa.key")?, issue_after: 0 })
     }
 
     /// The one in a directory; made and written there if there is none.
@@ -86,6 +90,12 @@ impl Authority {
         // Last: it says that the others are there.
         crate::write_public(&dir.join("ca.crt"), &made.certificate)?;
         Ok(made)
+    }
+
+    /// Dates new certificates after a revocation's cutoff (Unix milliseconds), also if this host's clock is behind.
+    #[must_use]
+    pub fn issuing_after(self, cutoff: i64) -> Self {
+        Self { issue_after: cutoff, ..self }
     }
 
     /// Its certificate, PEM.
@@ -171,6 +181,8 @@ impl Authority {
         }
         name.push(DnType::CommonName, common_name.to_owned());
         params.distinguished_name = name;
+        let issued_at = jiff::Timestamp::now().as_millisecond().max(self.issue_after.saturating_add(1));
+        params.serial_number = Some(serial_number(issued_at, &Sha256::digest(key.der_bytes())).into());
         params.use_authority_key_identifier_extension = true;
         if params.key_usages.is_empty() {
             params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];

@@ -137,3 +137,28 @@ fn an_authority_is_known_by_its_key() {
     let left = days_left(one.certificate(), jiff::Timestamp::now().as_second()).unwrap();
     assert!((3648..=3650).contains(&left), "{left}");
 }
+
+#[test]
+fn a_certificate_records_when_it_was_issued() {
+    let identity = |authority: &Authority| {
+        let issued = authority.issue_host(&profile(&[Role::Master, Role::Node])).unwrap();
+        HostIdentity::from_der(&parse_x509_pem(issued.certificate.as_bytes()).unwrap().1.contents).unwrap()
+    };
+    let authority = Authority::generate("local").unwrap();
+    let before = jiff::Timestamp::now().as_millisecond();
+    let host = identity(&authority);
+    assert_eq!((host.name.as_str(), host.roles), ("m1", vec![Role::Master, Role::Node]));
+    assert!(host.issued_at >= before);
+    let cutoff = before + 86_400_000;
+    assert_eq!(identity(&authority.issuing_after(cutoff)).issued_at, cutoff + 1);
+}
+
+#[test]
+fn a_node_cannot_get_the_apis_name_by_calling_itself_so() {
+    let name = "kubernetes.default.svc".to_owned();
+    assert!(!HostProfile { name: name.clone(), ..profile(&[Role::Node]) }.names().contains(&name));
+    assert!(validate_host_name("n1.example.org").is_ok());
+    for name in ["192.0.2.100", "N1", "a..b", "", &"a".repeat(64)] {
+        assert!(validate_host_name(name).is_err(), "{name}");
+    }
+}

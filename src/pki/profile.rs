@@ -8,6 +8,17 @@ pub const HOST_DAYS: i64 = 5 * 365;
 /// Days that a person's certificate is good for.
 pub const CLIENT_DAYS: i64 = 365;
 
+/// Checks a host's name: a DNS subdomain that fits into the label `kubernetes.io/hostname`.
+///
+/// # Errors
+/// What a name must look like.
+pub fn validate_host_name(name: &str) -> Result<(), &'static str> {
+    if name.len() > 63 || !raftsman_api::format::dns_subdomain(name).is_empty() {
+        return Err("must be a DNS name of at most 63 characters (a-z, 0-9, '-' and '.')");
+    }
+    if name.parse::<IpAddr>().is_ok() { Err("must be a name, not an IP address") } else { Ok(()) }
+}
+
 /// A host as its certificate names it (see `raftsman_api::config::Pki`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostProfile {
@@ -49,7 +60,9 @@ impl HostProfile {
 
     /// Subject alternative names, each once.
     pub fn names(&self) -> Vec<String> {
-        let mut names = vec![self.name.clone()];
+        // A node chooses its name when it joins, and is dialed by address. With dots in it, the name could be the API's.
+        let is_named = self.roles.contains(&Role::Master) || !self.name.contains('.');
+        let mut names = Vec::from_iter(is_named.then(|| self.name.clone()));
         names.extend(self.addresses.iter().map(IpAddr::to_string));
         names.extend(["localhost", "127.0.0.1"].map(str::to_owned));
         if self.roles.contains(&Role::Master) {

@@ -88,7 +88,7 @@ pub fn days_left(certificate: &str, now_seconds: i64) -> Result<i64, PkiError> {
     read(certificate, |certificate| (certificate.validity().not_after.timestamp() - now_seconds).div_euclid(86_400))
 }
 
-fn read<T>(pem: &str, with: impl FnOnce(&X509Certificate<'_>) -> T) -> Result<T, PkiError> {
+pub(crate) fn read<T>(pem: &str, with: impl FnOnce(&X509Certificate<'_>) -> T) -> Result<T, PkiError> {
     let failed = |reason: String| PkiError::Certificate { subject: "a certificate".to_owned(), reason };
     let (_, pem) = parse_x509_pem(pem.as_bytes()).map_err(|error| failed(error.to_string()))?;
     Ok(with(&pem.parse_x509().map_err(|error| failed(error.to_string()))?))
