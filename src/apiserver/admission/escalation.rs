@@ -1,7 +1,7 @@
 //! Nobody gives away more than they have.
 
 use super::{Admission, Operation, Review};
-use crate::auth::{Attributes, Authorizer as _, Decision, MASTERS, Rbac, Rule, uncovered};
+use crate::auth::{Attributes, Authorizer as _, Decision, MASTERS, Rbac, Rule, equivalent_verb, uncovered};
 use crate::outside::Halt;
 use crate::write::Effects;
 use k8s_openapi::api::rbac::v1::{PolicyRule, RoleRef};
@@ -39,12 +39,10 @@ impl Admission for Escalation {
             let role = review.object.at("roleRef");
             let plural = if role.text("kind") == "Role" { "roles" } else { "clusterroles" };
             let named = RoleRef::deserialize(role).unwrap_or_default();
-            let Some(found) = self.0.role(review.known.view, &named, namespace) else {
-                return Err(Status::not_found(GROUP, plural, role.text("name")).into());
-            };
-            (found.to_vec(), "bind", plural, role.text("name"))
+            let found = self.0.role(review.known.view, &named, namespace);
+            (found.map(|rules| rules.to_vec()), "bind", plural, role.text("name"))
         } else {
-            (rules(review.object), "escalate", info.plural, name)
+            (Some(rules(review.object)), "escalate", info.plural, name)
         };
         let text = str::to_owned;
         let asked = Attributes {
@@ -57,6 +55,14 @@ impl Admission for Escalation {
         };
         if matches!(self.0.decide(review.known.view, review.user, &asked), Decision::Allowed(_)) {
             return Ok(());
+        }
+        // Only now: whoever may bind the role may do so before it exists.
+        let wanted = wanted.ok_or_else(|| Status::not_found(GROUP, resource, role))?;
+        if namespace.is_empty() {
+            // A wildcard URL covers a privileged route by its text, and yet does not grant it.
+            for route in privileged_routes(&wanted) {
+                review.access.authorize(review.known.view, review.user, &route)?;
+            }
         }
         let missing = uncovered(&wanted, &self.0.rules(review.known.view, review.user, namespace));
         if missing.is_empty() {
@@ -72,6 +78,18 @@ impl Admission for Escalation {
         );
         Err(Status::forbidden(GROUP, info.plural, name, &why).into())
     }
+}
+
+/// The requests for privileged routes that the rules grant by name.
+fn privileged_routes(rules: &[Rule]) -> impl Iterator<Item = Attributes> {
+    let granted = rules.iter().flat_map(|rule| {
+        let has = |verb: &&str| rule.verbs.iter().any(|own| own == "*" || own == verb);
+        let verbs: Vec<&str> = ["get", "post", "put", "patch", "delete"].into_iter().filter(has).collect();
+        let urls = rule.urls.iter().filter(|url| !url.ends_with('*'));
+        urls.flat_map(move |url| verbs.clone().into_iter().map(move |verb| (verb.to_owned(), url.clone())))
+    });
+    let requests = granted.map(|(verb, path)| Attributes { verb, path, ..Attributes::default() });
+    requests.filter(|request| equivalent_verb(request).is_some())
 }
 
 /// What a role gives. One that collects others gives whatever these will be.

@@ -89,35 +89,41 @@ impl Matching {
 
     /// The kind as which the request matches; `None`: it does not.
     pub fn kind(&self, review: &Review<'_>) -> Option<Arc<dyn Strategy>> {
-        let of = |kind: &Arc<dyn Strategy>| {
-            let info = kind.info();
-            let matches = |rule: &Rule| rule.matches(review, info);
-            self.rules.iter().any(matches) && !self.excluded.iter().any(matches)
-        };
-        let own = &review.target.kind;
-        let found = if of(own) {
-            own.clone()
-        } else if self.equivalent {
-            let resource = review.target.resource();
-            let same = |kind: &&Arc<dyn Strategy>| {
-                let stored = kind.stored_as().map_or_else(|| kind.info(), Strategy::info);
-                stored.group == resource.group() && stored.plural == resource.plural()
-            };
-            review.known.kinds.all().iter().filter(same).find(|kind| of(kind))?.clone()
-        } else {
-            return None;
-        };
+        let found = self.version(review, |matches| self.rules.iter().any(matches))?;
         (self.namespace_matches(review) && self.object_matches(review)).then_some(found)
     }
 
     /// Whether a request that a policy matches is matched by what its binding says besides. Without rules, that is any.
     pub fn narrows_to(&self, review: &Review<'_>) -> bool {
-        let info = review.target.info();
-        let matches = |rule: &Rule| rule.matches(review, info);
-        (self.rules.is_empty() || self.rules.iter().any(matches))
-            && !self.excluded.iter().any(matches)
+        self.version(review, |matches| self.rules.is_empty() || self.rules.iter().any(matches)).is_some()
             && self.namespace_matches(review)
             && self.object_matches(review)
+    }
+
+    /// The request's own version of the kind, or else an equivalent one, that is included and not excluded.
+    fn version(
+        &self,
+        review: &Review<'_>,
+        includes: impl Fn(&dyn Fn(&Rule) -> bool) -> bool,
+    ) -> Option<Arc<dyn Strategy>> {
+        let is_excluded = |kind: &Arc<dyn Strategy>| self.excluded.iter().any(|rule| rule.matches(review, kind.info()));
+        let is_included = |kind: &Arc<dyn Strategy>| includes(&|rule| rule.matches(review, kind.info()));
+        let own = &review.target.kind;
+        if is_excluded(own) {
+            return None;
+        }
+        if is_included(own) {
+            return Some(own.clone());
+        }
+        if !self.equivalent {
+            return None;
+        }
+        let resource = review.target.resource();
+        let same = |kind: &&Arc<dyn Strategy>| {
+            let stored = kind.stored_as().map_or_else(|| kind.info(), Strategy::info);
+            stored.group == resource.group() && stored.plural == resource.plural()
+        };
+        review.known.kinds.all().iter().filter(same).find(|kind| is_included(kind) && !is_excluded(kind)).cloned()
     }
 
     fn namespace_matches(&self, review: &Review<'_>) -> bool {

@@ -10,16 +10,20 @@ mod ingress_class;
 mod lifecycle;
 mod limit_ranger;
 mod matching;
+mod node_restriction;
 mod pod_security;
 mod policy;
 mod priority;
 mod quota;
+mod reinvocation;
 mod requestor;
 mod runtime_class;
 mod service_account;
 mod signers;
 mod tolerations;
 mod webhook;
+
+pub use node_restriction::node_may_set_label;
 
 use crate::auth::{Access, UserInfo};
 use crate::config::ApiConfig;
@@ -110,6 +114,7 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn Admission>> {
     vec![
         Box::new(lifecycle::NamespaceLifecycle),
         Box::new(definition::DefinitionLifecycle),
+        Box::new(node_restriction::NodeRestriction),
         Box::new(limit_ranger::LimitRanger),
         Box::new(service_account::ServiceAccount),
         Box::new(pod_security::PodSecurity),
@@ -122,10 +127,13 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn Admission>> {
         Box::new(escalation::Escalation(access.rbac().clone())),
         Box::new(requestor::Requestor),
         Box::new(signers::Signers),
+        Box::new(policy::ParamAccess),
         Box::new(policy::Mutating::default()),
         Box::new(policy::Validating::default()),
         // After all others, as they see the object that will be stored.
         Box::new(webhook::Mutating::default()),
+        Box::new(reinvocation::Reinvoked(limit_ranger::LimitRanger)),
+        Box::new(reinvocation::Reinvoked(service_account::ServiceAccount)),
         Box::new(webhook::Validating::default()),
         // The last: it counts only what nobody else refuses.
         Box::new(quota::ResourceQuota),
@@ -189,5 +197,22 @@ impl Api {
         let review = self.review(known, asking, operation, target, object, old);
         self.admission.iter().try_for_each(|plugin| plugin.validate(&review, &mut effects))?;
         Ok(effects)
+    }
+
+    /// The second phase for the creation of an object that exists already. Policies refuse it as they would a new one;
+    /// quotas do not, as it would use nothing.
+    ///
+    /// # Errors
+    /// See [`Admission::validate`].
+    pub(crate) fn validate_existing(
+        &self,
+        known: &Known<'_>,
+        asking: Asking<'_>,
+        target: &Target,
+        object: &mut Value,
+    ) -> Result<(), Halt> {
+        let review = self.review(known, asking, Operation::Create, target, object, None);
+        let mut plugins = self.admission.iter().filter(|plugin| plugin.name() != quota::ResourceQuota.name());
+        plugins.try_for_each(|plugin| plugin.validate(&review, &mut Effects::default()))
     }
 }

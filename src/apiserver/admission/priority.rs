@@ -63,6 +63,9 @@ impl Admission for Priority {
                 class.value
             ));
         }
+        if class.preemption == "Never" && !matches!(review.object.text("spec.preemptionPolicy"), "" | "Never") {
+            return refused(&format!("preemptionPolicy must be Never, as in the PriorityClass {}", class.name));
+        }
         if asked.is_empty() && !class.name.is_empty() {
             set(review.object, "spec.priorityClassName", class.name);
         }

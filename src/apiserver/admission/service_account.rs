@@ -1,12 +1,14 @@
 //! Every pod runs as a service account, and has its token unless one of the two declines.
 
-use super::{Admission, Review};
-use crate::auth::OF_PODS;
+use super::node_restriction::references_secret;
+use super::{Admission, Operation, Review};
+use crate::auth::{MIRROR_ANNOTATION, OF_PODS};
 use crate::outside::Halt;
-use raftsman_api::names;
+use crate::write::Effects;
 use raftsman_api::status::Status;
 use raftsman_api::value::{At, list_mut, push, set};
 use raftsman_api::volumes::TOKEN_VOLUME;
+use raftsman_api::{meta, names};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 
@@ -15,8 +17,6 @@ pub(super) struct ServiceAccount;
 
 /// Where clients look for the token, the API's certificate and their namespace.
 const PLACE: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// Annotation of a pod that a node runs by itself, and that the API only shows.
-const MIRROR: &str = "kubernetes.io/config.mirror";
 
 impl Admission for ServiceAccount {
     fn name(&self) -> &'static str {
@@ -28,11 +28,8 @@ impl Admission for ServiceAccount {
             return Ok(());
         }
         let refused = |why: &str| Err(Status::forbidden("", "pods", &review.target.name, why).into());
-        if review.object.map("metadata.annotations").is_some_and(|all| all.contains_key(MIRROR)) {
-            return match review.object.text("spec.serviceAccountName") {
-                "" => Ok(()),
-                _ => refused("a mirror pod may not reference service accounts"),
-            };
+        if meta::annotation(review.object, MIRROR_ANNOTATION).is_some() {
+            return Ok(());
         }
         if review.object.text("spec.serviceAccountName").is_empty() {
             set(review.object, "spec.serviceAccountName", "default");
@@ -52,6 +49,28 @@ impl Admission for ServiceAccount {
         };
         apply(&account, review.object, review.known.random());
         Ok(())
+    }
+
+    fn validate(&self, review: &Review<'_>, _: &mut Effects) -> Result<(), Halt> {
+        if !review.target.is_core("pods") {
+            return Ok(());
+        }
+        let refused = |why: &str| Err(Status::forbidden("", "pods", &review.target.name, why).into());
+        let pod = &*review.object;
+        let mirror = meta::annotation(pod, MIRROR_ANNOTATION);
+        // A mirror pod that shed its annotation would count as scheduled, and get credentials.
+        let before = review.old.filter(|_| review.operation == Operation::Update);
+        if before.is_some_and(|old| meta::annotation(old, MIRROR_ANNOTATION) != mirror) {
+            return refused("the mirror pod annotation may not be added, changed or removed");
+        }
+        if mirror.is_none() || !review.creates("pods") {
+            return Ok(());
+        }
+        let mut sources = pod.list("spec.volumes").iter().flat_map(|volume| volume.list("projected.sources"));
+        if !pod.text("spec.serviceAccountName").is_empty() || sources.any(|source| source.has("serviceAccountToken")) {
+            return refused("a mirror pod may not reference service accounts");
+        }
+        if references_secret(pod) { refused("a mirror pod may not reference secrets") } else { Ok(()) }
     }
 }
 

@@ -1,10 +1,11 @@
 //! What a request asks, as policies and events name it.
 
-use crate::auth::UserInfo;
+use crate::auth::{UserInfo, canonical_path};
 use crate::http::{Params, Path, parse};
 use http::header::USER_AGENT;
 use http::request::Parts;
 use http::{HeaderMap, Method};
+use raftsman_api::selector::selected_name;
 use serde::Serialize;
 use std::net::{IpAddr, SocketAddr};
 
@@ -49,7 +50,9 @@ impl Asked {
     /// Of a request's head, as upstream names it.
     pub(super) fn read(head: &Parts, user: Option<UserInfo>) -> Self {
         let path = head.uri.path();
-        let mut asked = Self { verb: head.method.as_str().to_lowercase(), path: path.to_owned(), user, object: None };
+        // Rules match the path that is routed, however the client spells it.
+        let mut asked =
+            Self { verb: head.method.as_str().to_lowercase(), path: canonical_path(path), user, object: None };
         let Path::Resource(resource) = parse(path) else { return asked };
         let params = Params::parse(head.uri.query().unwrap_or(""));
         let watches = resource.watch || params.flag("watch").is_ok_and(|watch| watch == Some(true));
@@ -72,10 +75,13 @@ impl Asked {
         } else {
             resource.namespace
         };
+        // Authorization takes a list of one name for a request for that object, so rules with `resourceNames` must too.
+        let selects = !named && matches!(verb, "list" | "watch");
+        let selected = selects.then(|| selected_name(params.text("fieldSelector"))).flatten();
         asked.object = Some(ObjectRef {
             resource: resource.plural,
             namespace,
-            name: resource.name,
+            name: selected.unwrap_or(resource.name),
             api_group: resource.group,
             api_version: resource.version,
             subresource: resource.part,
@@ -143,6 +149,15 @@ mod tests {
         assert_eq!((path.verb.as_str(), path.path.as_str(), path.object), ("get", "/version", None));
         assert!(of("GET", "/api/v1/pods?watch=1").is_long() && of("GET", "/api/v1/namespaces/a/pods/p/log").is_long());
         assert!(!of("GET", "/api/v1/namespaces/a/pods/p").is_long());
+    }
+
+    #[test]
+    fn another_spelling_of_a_request_does_not_evade_rules() {
+        for uri in ["/raftsman/v1/%62ackup", "/raftsman/v1/backup/"] {
+            assert_eq!(of("GET", uri).path, "/raftsman/v1/backup");
+        }
+        assert_eq!(of("GET", "/").path, "/");
+        assert_eq!(of("GET", "/api/v1/secrets?fieldSelector=metadata.name%3Dkey").object.unwrap().name, "key");
     }
 
     #[test]

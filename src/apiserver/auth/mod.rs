@@ -5,10 +5,12 @@ mod authorize;
 mod bearer;
 mod certificate;
 mod front_proxy;
+mod hosts;
 mod impersonate;
 mod node;
 mod oidc;
 pub(crate) mod policy;
+mod privileged;
 mod rbac;
 mod reviews;
 mod sender;
@@ -18,12 +20,16 @@ mod user;
 pub use authorize::{Attributes, Authorizer, Decision};
 pub use certificate::{ClientCertificates, user_of};
 pub(crate) use front_proxy::{EXTRA, GROUP, USER};
+pub use hosts::check_host;
 pub(crate) use impersonate::impersonated;
+pub(crate) use node::{LEASE_NAMESPACE, node_name};
+pub use node::{MIRROR_ANNOTATION, is_mirror_pod, node_uses_volume};
+pub(crate) use privileged::{canonical_path, equivalent_verb};
 pub(crate) use rbac::{Rbac, Rule, uncovered};
 pub(crate) use reviews::{Judge, review};
 pub use sender::Unknown;
 pub use tokens::PodToken;
-pub(crate) use tokens::{OF_PODS, Requested, TokenKeys, issue};
+pub(crate) use tokens::{OF_PODS, TokenKeys};
 pub use user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, UserInfo};
 
 use crate::audit;
@@ -114,7 +120,31 @@ impl Access {
     /// What the authorizers say: the first that has an opinion decides.
     pub(crate) fn decide(&self, view: &View, user: &UserInfo, asked: &Attributes) -> Decision {
         let opinions = self.authorizers.iter().map(|authorizer| authorizer.decide(view, user, asked));
-        opinions.into_iter().find(|decision| *decision != Decision::Unknown).unwrap_or(Decision::Unknown)
+        match opinions.into_iter().find(|decision| *decision != Decision::Unknown) {
+            Some(Decision::Allowed(_)) if self.exceeds_wildcard(view, user, asked) => Decision::Denied(format!(
+                "a wildcard does not grant this route; name {} in nonResourceURLs",
+                asked.path
+            )),
+            decision => decision.unwrap_or(Decision::Unknown),
+        }
+    }
+
+    /// As [`Access::authorize`], for a request that may have a field selector.
+    ///
+    /// # Errors
+    /// 403.
+    pub(crate) fn authorize_selection(
+        &self,
+        view: &View,
+        user: &UserInfo,
+        asked: &Attributes,
+        field_selector: &str,
+    ) -> Result<(), Status> {
+        if node::selects_own_objects(user, asked, field_selector) {
+            audit::authorized(asked, &Decision::Allowed(String::new()));
+            return Ok(());
+        }
+        self.authorize(view, user, asked)
     }
 
     /// Whether a user may.
@@ -126,7 +156,11 @@ impl Access {
         audit::authorized(asked, &decision);
         match decision {
             Decision::Allowed(_) => Ok(()),
-            Decision::Denied(_) | Decision::Unknown => Err(authorize::refusal(user, asked)),
+            Decision::Unknown => Err(authorize::refusal(user, asked)),
+            Decision::Denied(reason) => {
+                let refusal = authorize::refusal(user, asked);
+                Err(Status { message: format!("{}: {reason}", refusal.message), ..refusal })
+            }
         }
     }
 }

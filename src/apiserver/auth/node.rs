@@ -1,139 +1,168 @@
-//! What nodes may: what the role `system:node` says, and of what others own only that which their own pods name.
+//! The node authorizer: a node may access its own objects and those that its pods reference.
+//!
+//! What depends on a request's body is left to the `NodeRestriction` admission plugin.
 
 use super::{Attributes, Authorizer, Decision, Rbac, UserInfo};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::rbac::v1::RoleRef;
 use raftsman_api::kind::read;
+use raftsman_api::value::At;
+use raftsman_api::volumes::VOLUME_NODE;
 use raftsman_api::{devices, references};
 use raftsman_state::{Key, Object, Resource, View};
+use serde_json::Value;
 use std::sync::Arc;
 
-const NODES: &str = "system:nodes";
 const PREFIX: &str = "system:node:";
+const CLAIMS: &str = "persistentvolumeclaims";
+const VOLUMES: &str = "persistentvolumes";
+/// The namespace of the nodes' Leases.
+pub(crate) const LEASE_NAMESPACE: &str = "kube-node-lease";
+/// Annotation of a mirror pod: the API's copy of a pod that a node runs from its own manifest.
+pub const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
-/// Upstream's node authorizer.
+/// The node that a user is, if it is one.
+pub(crate) fn node_name(user: &UserInfo) -> Option<&str> {
+    user.name.strip_prefix(PREFIX).filter(|_| user.is_in(raftsman_pki::NODES_GROUP))
+}
+
+/// Whether a node wrote this pod itself. What such a pod references gives the node no access.
+pub fn is_mirror_pod(pod: &Pod) -> bool {
+    pod.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(MIRROR_ANNOTATION))
+}
+
+/// Whether a PersistentVolume lives on the node or is bound to a claim of one of its pods.
+pub fn node_uses_volume(view: &View, node: &str, volume: &str) -> bool {
+    let mut local = view.by_index(VOLUME_NODE, node);
+    local.any(|object| object.key.resource.plural() == VOLUMES && object.key.name() == volume)
+        || mounted_volumes(view, node).any(|object| object.key.name() == volume)
+}
+
+/// Whether the request lists only the node's own objects, by the field selector `spec.nodeName=NODE`.
+pub(super) fn selects_own_objects(user: &UserInfo, asked: &Attributes, field_selector: &str) -> bool {
+    let Some(node) = node_name(user).filter(|node| !node.is_empty()) else { return false };
+    let selectable = matches!(
+        (asked.group.as_str(), asked.resource.as_str(), asked.verb.as_str()),
+        ("", "pods", "list" | "watch")
+            | ("certificates.k8s.io", "podcertificaterequests", "list" | "watch")
+            | ("resource.k8s.io", "resourceslices", "list" | "watch" | "deletecollection")
+    );
+    let is_own = |term: &str| {
+        term.strip_prefix("spec.nodeName=").is_some_and(|value| value.strip_prefix('=').unwrap_or(value) == node)
+    };
+    // An escaped comma would make the term a part of another term's value.
+    selectable && !field_selector.contains('\\') && field_selector.split(',').any(is_own)
+}
+
+/// The node's pods, without mirror pods.
+fn pods<'a>(view: &'a View, node: &str) -> impl Iterator<Item = (&'a Arc<Object>, Arc<Pod>)> + use<'a> {
+    let pods = view.by_index("pod-node", node).filter_map(|object| Some((object, object.typed(read::<Pod>).ok()?)));
+    pods.filter(|(_, pod)| !is_mirror_pod(pod))
+}
+
+/// Resource and name of everything that a pod references in its namespace.
+fn pod_references(name: &str, pod: &Pod) -> Vec<(&'static str, String)> {
+    let Some(spec) = &pod.spec else { return Vec::new() };
+    let mut all = Vec::from_iter(references::of_pod(spec));
+    all.extend(spec.service_account_name.clone().map(|account| ("serviceaccounts", account)));
+    all.extend(devices::of_pod(pod).filter_map(|(_, source)| Some(("resourceclaims", source.claim()?.to_owned()))));
+    let ephemeral = spec.volumes.iter().flatten().filter(|volume| volume.ephemeral.is_some());
+    all.extend(ephemeral.map(|volume| (CLAIMS, format!("{name}-{}", volume.name))));
+    all
+}
+
+/// Whether one of the node's pods references the object.
+fn is_referenced(view: &View, node: &str, resource: &str, asked: &Attributes) -> bool {
+    let is_asked = |(own, name): &(&str, String)| *own == resource && *name == asked.name;
+    let mut neighbors = pods(view, node).filter(|(object, _)| object.key.namespace() == asked.namespace);
+    !asked.name.is_empty()
+        && neighbors.any(|(object, pod)| pod_references(object.key.name(), &pod).iter().any(is_asked))
+}
+
+/// The volumes that are bound to the claims of the node's pods.
+fn mounted_volumes<'a>(view: &'a View, node: &str) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
+    pods(view, node).flat_map(move |(object, pod)| {
+        let claims = pod_references(object.key.name(), &pod).into_iter().filter(|(resource, _)| *resource == CLAIMS);
+        claims.filter_map(move |(_, claim)| bound_volume(view, object.key.namespace(), &claim))
+    })
+}
+
+/// The volume of a claim. Its author chooses `volumeName`, so the volume must point back at the claim.
+fn bound_volume<'a>(view: &'a View, namespace: &str, name: &str) -> Option<&'a Arc<Object>> {
+    let claim = view.get(&Key::new(&Resource::from(CLAIMS), namespace, name))?;
+    let volume = claim.typed(read::<PersistentVolumeClaim>).ok()?.spec.as_ref()?.volume_name.clone()?;
+    let volume = view.get(&Key::new(&Resource::from(VOLUMES), "", &volume))?;
+    let owner = volume.typed(read::<PersistentVolume>).ok()?.spec.as_ref()?.claim_ref.as_ref()?.uid.clone()?;
+    (*owner == *claim.meta.uid).then_some(volume)
+}
+
+/// Whether a CSI driver needs the Secret on this node for a mounted volume.
+fn is_volume_secret(view: &View, node: &str, asked: &Attributes) -> bool {
+    mounted_volumes(view, node).any(|volume| {
+        let volume: Value = serde_json::from_slice(&volume.json).unwrap_or_default();
+        let secrets = ["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"];
+        let mut secrets = secrets.into_iter().filter_map(|field| volume.at("spec.csi").get(field));
+        secrets.any(|secret| secret.text("namespace") == asked.namespace && secret.text("name") == asked.name)
+    })
+}
+
+/// Whether the object exists and has the node in `spec.nodeName`.
+fn is_assigned(view: &View, node: &str, resource: &str, asked: &Attributes) -> bool {
+    let object = view.get(&Key::new(&Resource::new(&asked.group, resource), &asked.namespace, &asked.name));
+    let object = object.and_then(|object| serde_json::from_slice::<Value>(&object.json).ok());
+    object.is_some_and(|object| object.text("spec.nodeName") == node)
+}
+
+/// Authorizes users named `system:node:NAME` in the group `system:nodes`.
 pub(super) struct Nodes(pub Arc<Rbac>);
 
-/// The pods of a node.
-fn pods<'a>(view: &'a View, node: &str) -> impl Iterator<Item = (&'a Arc<Object>, Arc<Pod>)> {
-    let pods = view.by_index("pod-node", node);
-    pods.filter_map(|object| Some((object, object.typed(read::<Pod>).ok()?)))
-}
-
-/// A pod of the node names the object.
-fn named(view: &View, node: &str, asked: &Attributes) -> bool {
-    let names = |pod: &Pod| {
-        let Some(spec) = &pod.spec else { return false };
-        match asked.resource.as_str() {
-            "serviceaccounts" => spec.service_account_name.as_deref().unwrap_or("default") == asked.name,
-            "resourceclaims" => devices::of_pod(pod).any(|(_, source)| source.claim() == Some(&asked.name)),
-            resource => references::of_pod(spec).iter().any(|(own, name)| *own == resource && *name == asked.name),
+impl Nodes {
+    fn allows(&self, view: &View, node: &str, asked: &Attributes) -> bool {
+        let (resource, subresource) = asked.resource.split_once('/').unwrap_or((&asked.resource, ""));
+        let request = (asked.verb.as_str(), subresource);
+        let reads = matches!(request, ("get" | "list" | "watch", ""));
+        let writes_status = matches!(request, ("update" | "patch", "status"));
+        let accesses_one = matches!(request, ("get" | "update" | "patch" | "delete", ""));
+        let (gets, creates) = (request == ("get", ""), request == ("create", ""));
+        let referenced = || is_referenced(view, node, resource, asked);
+        let assigned = || is_assigned(view, node, resource, asked);
+        let own_name = asked.name == node;
+        match (asked.group.as_str(), resource) {
+            ("", "secrets") => reads && (referenced() || is_volume_secret(view, node, asked)),
+            ("", "configmaps") => reads && referenced(),
+            ("", CLAIMS) => (gets || writes_status) && referenced(),
+            ("", VOLUMES) => gets && node_uses_volume(view, node, &asked.name),
+            ("", "serviceaccounts") => (gets || request == ("create", "token")) && referenced(),
+            ("", "nodes") => {
+                creates || (reads || writes_status || matches!(request, ("update" | "patch", ""))) && own_name
+            }
+            ("", "pods") => {
+                let ends = matches!(request, ("delete", "") | ("create", "eviction"));
+                creates || (reads || writes_status || ends) && assigned()
+            }
+            ("coordination.k8s.io", "leases") => {
+                asked.namespace == LEASE_NAMESPACE && (creates || accesses_one && own_name)
+            }
+            ("storage.k8s.io", "csinodes") => creates || accesses_one && own_name,
+            ("storage.k8s.io", "volumeattachments") => gets && assigned(),
+            ("resource.k8s.io", "resourceclaims") => gets && referenced(),
+            ("resource.k8s.io", "resourceslices") => creates || accesses_one && assigned(),
+            ("certificates.k8s.io", "podcertificaterequests") => creates || gets && assigned(),
+            _ => {
+                let role =
+                    RoleRef { kind: "ClusterRole".to_owned(), name: "system:node".to_owned(), ..RoleRef::default() };
+                self.0.role(view, &role, "").is_some_and(|rules| rules.iter().any(|rule| rule.allows(asked)))
+            }
         }
-    };
-    pods(view, node).any(|(object, pod)| object.key.namespace() == asked.namespace && names(&pod))
-}
-
-fn reads(asked: &Attributes) -> bool {
-    matches!(asked.verb.as_str(), "get" | "list" | "watch")
-}
-
-/// The pod is one of the node's.
-fn runs(view: &View, node: &str, asked: &Attributes) -> bool {
-    let mut own = view.by_index("pod-node", node);
-    own.any(|pod| pod.key.namespace() == asked.namespace && pod.key.name() == asked.name)
-}
-
-/// A claim of the node's pods is bound to the volume.
-fn holds(view: &View, node: &str, volume: &str) -> bool {
-    let claims = Resource::from("persistentvolumeclaims");
-    pods(view, node).any(|(object, pod)| {
-        let names = pod.spec.iter().flat_map(|spec| references::of_pod(spec));
-        let mut bound = names.filter(|(resource, _)| *resource == claims.plural()).filter_map(|(_, name)| {
-            let claim = view.get(&Key::new(&claims, object.key.namespace(), &name))?;
-            claim.typed(read::<PersistentVolumeClaim>).ok()?.spec.as_ref()?.volume_name.clone()
-        });
-        bound.any(|name| name == volume)
-    })
+    }
 }
 
 impl Authorizer for Nodes {
     fn decide(&self, view: &View, user: &UserInfo, asked: &Attributes) -> Decision {
-        let Some(node) = user.name.strip_prefix(PREFIX).filter(|_| user.is_in(NODES)) else { return Decision::Unknown };
-        let allowed = match (asked.group.as_str(), asked.resource.as_str()) {
-            ("", "secrets" | "configmaps" | "persistentvolumeclaims" | "serviceaccounts")
-            | ("resource.k8s.io", "resourceclaims") => {
-                reads(asked) && !asked.name.is_empty() && named(view, node, asked)
-            }
-            // What nodes do beyond reading they do over their stream, which lets them have what is theirs.
-            ("", "serviceaccounts/token") => false,
-            ("", "pods") if asked.verb == "create" => false,
-            ("resource.k8s.io", "resourceslices") => false,
-            ("", "nodes" | "nodes/status") if !reads(asked) && asked.name != node => false,
-            ("", "pods" | "pods/status" | "pods/eviction") if !reads(asked) && !runs(view, node, asked) => false,
-            ("", "persistentvolumes") => asked.verb == "get" && holds(view, node, &asked.name),
-            ("coordination.k8s.io", "leases") => {
-                asked.namespace == "kube-node-lease"
-                    && (asked.name == node || asked.name.is_empty() && asked.verb == "create")
-            }
-            ("storage.k8s.io", "csinodes") => asked.name == node || asked.name.is_empty() && asked.verb == "create",
-            _ => {
-                let role =
-                    RoleRef { kind: "ClusterRole".to_owned(), name: "system:node".to_owned(), ..RoleRef::default() };
-                let rules = self.0.role(view, &role, "");
-                rules.is_some_and(|rules| rules.iter().any(|rule| rule.allows(asked)))
-            }
-        };
-        // Whoever has bound a role to nodes may have given them more.
-        if allowed { Decision::Allowed(String::new()) } else { Decision::Unknown }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-    use crate::config::ApiConfig;
-    use crate::write::{Api, Binding, Caller, Target, WriteOptions};
-    use raftsman_store::memory::MemoryStore;
-    use serde_json::json;
-
-    #[tokio::test]
-    async fn a_node_reads_the_secrets_of_its_own_pods_alone() {
-        let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
-        let caller = Caller { term: None, ..Caller::leader(0) };
-        crate::bootstrap(&api, &caller).await.unwrap();
-        let pods = Target::named("", "v1", "pods", "default", "").unwrap();
-        let pod = json!({ "metadata": { "name": "p" }, "spec": {
-            "containers": [{ "name": "c", "image": "i", "envFrom": [{ "secretRef": { "name": "mine" } }] }],
-        } });
-        api.create(&caller, &pods, pod, &WriteOptions::default()).await.unwrap();
-        api.bind(&caller, "default", "p", &Binding::to("n1"), &WriteOptions::default()).await.unwrap();
-        let view = api.store().view();
-        let ask = |node: &str, verb: &str, name: &str| {
-            let asked = Attributes {
-                verb: verb.to_owned(),
-                resource: "secrets".to_owned(),
-                namespace: "default".to_owned(),
-                name: name.to_owned(),
-                ..Attributes::default()
-            };
-            api.access.authorize(&view, &UserInfo::named(format!("{PREFIX}{node}")), &asked).is_ok()
-        };
-        assert!(ask("n1", "get", "mine"));
-        assert!(
-            !ask("n1", "get", "other")
-                && !ask("n2", "get", "mine")
-                && !ask("n1", "list", "")
-                && !ask("n1", "update", "mine")
-        );
-        let may = |node: &str, verb: &str, resource: &str, name: &str| {
-            let text = str::to_owned;
-            let (resource, name) = (text(resource), text(name));
-            let asked =
-                Attributes { verb: text(verb), resource, namespace: text("default"), name, ..Attributes::default() };
-            api.access.authorize(&view, &UserInfo::named(format!("{PREFIX}{node}")), &asked).is_ok()
-        };
-        assert!(!may("n1", "create", "pods", "") && !may("n1", "create", "serviceaccounts/token", "default"));
-        assert!(!may("n2", "patch", "pods/status", "p") && !may("n2", "patch", "nodes/status", "n1"));
+        match node_name(user) {
+            Some(node) if !node.is_empty() && self.allows(view, node, asked) => Decision::Allowed(String::new()),
+            // RBAC may grant a node more.
+            _ => Decision::Unknown,
+        }
     }
 }

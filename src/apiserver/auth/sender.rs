@@ -1,6 +1,6 @@
 //! Who sends a request.
 
-use super::{Access, Request, UserInfo};
+use super::{Access, Request, UserInfo, hosts};
 use http::HeaderMap;
 use raftsman_api::config::AnonymousConfig;
 use raftsman_state::View;
@@ -21,6 +21,9 @@ impl Access {
     /// # Errors
     /// Why nobody is known.
     pub fn authenticate(&self, request: &Request<'_>) -> Result<UserInfo, Unknown> {
+        let reduced = request.certificate.as_ref().ok().and_then(|user| hosts::without_lost_roles(request.view, user));
+        let reduced = reduced.map(|user| user.map_err(|rejection| Unknown::Refused(rejection.to_string())));
+        let request = &Request { certificate: reduced.as_ref().unwrap_or(request.certificate), ..*request };
         let mut why = Unknown::Nameless;
         for authenticator in &self.authenticators {
             match authenticator.authenticate(request) {

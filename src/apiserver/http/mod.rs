@@ -47,6 +47,8 @@ pub use server::{Server, ServerError};
 pub use tls::TlsPems;
 
 #[cfg(test)]
+mod access_tests;
+#[cfg(test)]
 mod audit_tests;
 #[cfg(test)]
 mod cbor_tests;
@@ -70,6 +72,8 @@ mod node_tests;
 mod operations_tests;
 #[cfg(test)]
 mod panics_tests;
+#[cfg(test)]
+mod policy_tests;
 #[cfg(test)]
 mod protobuf_tests;
 #[cfg(test)]

@@ -228,7 +228,7 @@ where
         name: name.unwrap_or_else(|| path.name.clone()),
         path: String::new(),
     };
-    front.authorize(&user, &attributes)?;
+    front.api.access.authorize_selection(&front.api.store.view(), &user, &attributes, params.text("fieldSelector"))?;
     let (mut parts, body) = request.into_parts();
     let upgrade = parts.extensions.remove::<hyper::upgrade::OnUpgrade>();
     let uri = parts.uri;
@@ -247,6 +247,8 @@ where
         return service.pass(front, &asked.user, (&asked.method, &uri, &asked.headers), body, upgrade).await;
     }
     if path.part == "proxy" && path.group.is_empty() && path.version == "v1" && path.plural == "nodes" {
+        let named = Named { plural: "nodes", namespace: "", name: &path.name };
+        stream::admit_proxy(front, &Proxied { named, rest: &path.rest }, &asked).await?;
         // Of a kubelet's pages, what Prometheus asks for.
         return match (verb, path.rest.as_str()) {
             (Verb::Get, "/metrics") => {

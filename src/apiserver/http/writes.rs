@@ -8,21 +8,18 @@ use super::params::{Params, propagation};
 use super::render::{self, Form};
 use super::resources::Verb;
 use super::verbs::{form, form_of};
-use crate::audit;
-use crate::auth::{Attributes, Requested, issue};
+use crate::auth::Attributes;
 use crate::read::Listing;
 use crate::write::{
     Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Selection, Target, WriteOptions, check_name,
-    scale_of, store_error,
+    scale_of,
 };
 use raftsman_api::kind::Subresource;
 use raftsman_api::status::{Cause, Status};
-use raftsman_api::time;
 use raftsman_api::value::At;
 use raftsman_state::Object;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 /// The content types of server-side apply.
 const APPLY: [&str; 2] = ["application/apply-patch+yaml", "application/apply-patch+cbor"];
@@ -297,22 +294,10 @@ pub(super) async fn bind(
 
 /// Gives a service account a token.
 async fn token(front: &Arc<Front>, target: &Target, asked: &Asked, body: &[u8], form: Form) -> Result<Answer, Status> {
-    let json = intake::object(&asked.headers, body, &mut options(asked)?)?;
-    let Some(keys) = front.api.access.tokens() else {
-        return Err(Status::unavailable("this master has no key for service accounts' tokens yet"));
-    };
-    let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
-    let requested = Requested {
-        namespace: &target.namespace,
-        name: &target.name,
-        body: &json,
-        now: time::from_system(SystemTime::now()).as_second(),
-        id: uuid::Uuid::new_v4().to_string(),
-    };
-    let credential = format!("JTI={}", requested.id);
-    let answered = issue(keys, &view, requested)?;
-    audit::annotate("authentication.kubernetes.io/issued-credential-id", credential);
-    Ok(answer::text(201, form.format, form.pretty, answered.to_string().into()))
+    let mut options = options(asked)?;
+    let json = intake::object(&asked.headers, body, &mut options)?;
+    let response = front.api.create_token(&caller(asked), target, json, &options).await?;
+    Ok(with_warnings(answer::text(201, form.format, form.pretty, response.to_string().into()), options.warnings.take()))
 }
 
 fn not_allowed() -> Status {

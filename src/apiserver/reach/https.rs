@@ -4,7 +4,7 @@ use super::{Io, Trust, wrap};
 use crate::stream::NodeTls;
 use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
-use http::{Method, Request, Uri};
+use http::{Method, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -28,11 +28,20 @@ pub(super) async fn connect(uri: &Uri) -> Result<(TcpStream, String), String> {
 
 /// Sends one request over a connection, and takes the answer whole.
 pub(super) async fn exchange(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Result<Bytes, String> {
+    success(send(io, request).await?)
+}
+
+/// Sends one request over a connection, and reads the response whatever its status.
+pub(super) async fn send(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, String> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.map_err(words)?;
     tokio::spawn(connection);
-    let answer = sender.send_request(request).await.map_err(words)?;
-    let code = answer.status();
-    let body = Limited::new(answer.into_body(), LONGEST).collect().await.map_err(words)?.to_bytes();
+    let (head, body) = sender.send_request(request).await.map_err(words)?.into_parts();
+    Ok(Response::from_parts(head, Limited::new(body, LONGEST).collect().await.map_err(words)?.to_bytes()))
+}
+
+/// The body of a successful response.
+pub(super) fn success(response: Response<Bytes>) -> Result<Bytes, String> {
+    let (code, body) = (response.status(), response.into_body());
     if !code.is_success() {
         return Err(format!("the server answered {code}: {}", String::from_utf8_lossy(&body).trim()));
     }
@@ -59,13 +68,9 @@ impl Destination<'_> {
     /// # Errors
     /// Why there is none, in words.
     pub(crate) async fn post(&self, body: Bytes) -> Result<Bytes, String> {
-        self.ask(Method::POST, body).await
-    }
-
-    async fn ask(&self, method: Method, body: Bytes) -> Result<Bytes, String> {
         let uri: Uri = self.url.parse().map_err(words)?;
         let (io, host) = connect(&uri).await?;
-        self.ask_over(Box::new(io), &host, &uri, method, body).await
+        self.ask_over(Box::new(io), &host, &uri, Method::POST, body).await
     }
 
     /// The same over a connection that is there.
@@ -92,15 +97,4 @@ impl Destination<'_> {
         }
         exchange(io, request.body(Full::new(body)).map_err(words)?).await
     }
-}
-
-/// What is served at a URL, which must be one of `https`.
-///
-/// # Errors
-/// Why nothing is, in words.
-pub(crate) async fn get(url: &str, trust: Trust<'_>) -> Result<Bytes, String> {
-    if !url.starts_with("https://") {
-        return Err("it does not begin with https://".to_owned());
-    }
-    Destination { url, name: None, trust, identity: None, token: None }.ask(Method::GET, Bytes::new()).await
 }

@@ -2,14 +2,15 @@
 //! pods' network.
 
 mod client;
+mod fetch;
 mod https;
 mod pipe;
 mod place;
 mod tls;
 
 pub use client::Webhooks;
+pub(crate) use fetch::get;
 pub use https::Destination;
-pub(crate) use https::get;
 pub(crate) use pipe::open;
 pub(crate) use place::{Named, Place};
 pub use tls::Trust;

@@ -19,6 +19,21 @@ pub(crate) struct Named<'a> {
     pub name: &'a str,
 }
 
+impl<'a> Named<'a> {
+    fn parse(&self) -> Result<Name<'a>, Status> {
+        Name::parse(self.name)
+            .ok_or_else(|| Status::bad_request(format!("invalid {} request {:?}", singular(self.plural), self.name)))
+    }
+
+    /// The name without scheme and port.
+    ///
+    /// # Errors
+    /// 400 if it is malformed.
+    pub(crate) fn object_name(&self) -> Result<&'a str, Status> {
+        Ok(self.parse()?.name)
+    }
+}
+
 /// Where a connection ends.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum End {
@@ -70,12 +85,24 @@ impl Place {
     /// # Errors
     /// 400 for the name or the port, 404 for the object, 503 for a service without endpoints.
     pub(crate) fn find(view: &View, node_port: u16, what: &Named<'_>) -> Result<Self, Status> {
-        let name = Name::parse(what.name)
-            .ok_or_else(|| Status::bad_request(format!("invalid {} request {:?}", singular(what.plural), what.name)))?;
+        Self::find_among(view, node_port, what, |_| true)
+    }
+
+    /// As [`Place::find`], for users' proxy requests: only pods of the Service's own namespace count. Any other address
+    /// would let whoever writes EndpointSlices connect from a master to anything that it can reach.
+    ///
+    /// # Errors
+    /// As [`Place::find`].
+    pub(crate) fn find_pod(view: &View, node_port: u16, what: &Named<'_>) -> Result<Self, Status> {
+        Self::find_among(view, node_port, what, |endpoint| matches!(endpoint, Endpoint::Pod(_)))
+    }
+
+    fn find_among(view: &View, node_port: u16, what: &Named<'_>, usable: EndpointFilter) -> Result<Self, Status> {
+        let name = what.parse()?;
         let object = read(view, what.plural, what.namespace, name.name)?;
         let (pod, port) = match what.plural {
             "pods" => (object, None),
-            _ => match endpoint(view, what.namespace, &object, name.port)? {
+            _ => match endpoint(view, what.namespace, &object, name.port, usable)? {
                 (Endpoint::Pod(pod), port) => (read(view, "pods", what.namespace, &pod)?, Some(port)),
                 (Endpoint::Outside(ip), port) => {
                     let address = SocketAddr::new(ip, port);
@@ -132,6 +159,8 @@ fn pod_port(pod: &Value, name: &Name<'_>) -> Result<u16, Status> {
     Ok(first.unwrap_or(if name.https { 443 } else { 80 }))
 }
 
+type EndpointFilter = fn(&Endpoint) -> bool;
+
 /// Who answers for a service.
 #[derive(Debug, Clone, PartialEq)]
 enum Endpoint {
@@ -158,7 +187,13 @@ impl Endpoint {
 }
 
 /// The endpoint and the port behind a service's port, which is named or numbered.
-fn endpoint(view: &View, namespace: &str, service: &Value, port: &str) -> Result<(Endpoint, u16), Status> {
+fn endpoint(
+    view: &View,
+    namespace: &str,
+    service: &Value,
+    port: &str,
+    usable: EndpointFilter,
+) -> Result<(Endpoint, u16), Status> {
     let name = service.text("metadata.name");
     let declared = match port.parse::<i64>() {
         Ok(number) => {
@@ -177,7 +212,11 @@ fn endpoint(view: &View, namespace: &str, service: &Value, port: &str) -> Result
         let (Some(number), true) = (number, of == Some(name)) else { continue };
         for endpoint in slice.list("endpoints") {
             let ready = endpoint.get("conditions").and_then(|it| it.get("ready")?.as_bool()).unwrap_or(true);
-            found.extend(Endpoint::read(endpoint).filter(|_| ready).map(|endpoint| (endpoint, number)));
+            found.extend(
+                Endpoint::read(endpoint)
+                    .filter(|endpoint| ready && usable(endpoint))
+                    .map(|endpoint| (endpoint, number)),
+            );
         }
     }
     let none = || Status::unavailable(format!("no endpoints available for service {name:?}"));

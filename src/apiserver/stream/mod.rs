@@ -19,5 +19,5 @@ pub(crate) use exec::connect;
 pub(crate) use logs::logs;
 pub use nodes::{NodeClients, NodeTls};
 pub(crate) use place::address as node_address;
-pub(crate) use proxy::{Proxied, proxy};
+pub(crate) use proxy::{Proxied, admit_proxy, proxy};
 pub(crate) use socket::is_asked_for;

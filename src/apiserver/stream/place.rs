@@ -29,6 +29,15 @@ impl Place {
     /// What went wrong on the way to the node or on it.
     pub(super) fn failed(&self, status: &tonic::Status) -> Status {
         use tonic::Code;
+        let causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
+        if let Some(cause) = causes.map(ToString::to_string).find(|cause| cause.to_lowercase().contains("certificate"))
+        {
+            tracing::warn!(node = self.node, address = %self.address, cause, "TLS handshake with a node failed");
+            return Status::unavailable(format!(
+                "TLS handshake with node {} ({}) failed: {cause}; `raftsman pki issue` makes a new certificate",
+                self.node, self.address
+            ));
+        }
         match status.code() {
             Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
                 Status::bad_request(status.message())
@@ -131,6 +140,16 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_failed_handshake_is_reported_with_its_cause() {
+        let (pod, container, waiting) = Default::default();
+        let place = Place { pod, container, waiting, node: "n2".to_owned(), address: ([192, 0, 2, 150], 6445).into() };
+        let mut status = tonic::Status::unknown("transport error");
+        status.set_source(Arc::new(rustls::Error::from(rustls::CertificateError::NotValidForName)));
+        let message = place.failed(&status).message;
+        assert!(message.contains("n2 (192.0.2.150:6445)") && message.contains("NotValidForName"), "{message}");
+    }
 
     #[test]
     fn the_only_container_need_not_be_named() {

@@ -1,8 +1,8 @@
-//! Streams into pods: nothing is written, and yet the cluster has a say.
+//! Admission for requests that store nothing: streams, proxies and tokens.
 
 use super::known::Known;
 use super::plan::Plan;
-use super::{Api, Caller, Target, Warnings};
+use super::{Api, Caller, Target, WriteOptions};
 use crate::admission::{Asking, Operation};
 use raftsman_api::status::Status;
 use serde_json::Value;
@@ -13,15 +13,31 @@ impl Api {
     /// # Errors
     /// The refusal, and 404.
     pub(crate) async fn may_connect(&self, caller: &Caller, target: &Target, options: &Value) -> Result<(), Status> {
-        let warnings = Warnings::default();
-        let asking = Asking { caller, dry_run: false, warnings: &warnings };
+        self.admit(caller, Operation::Connect, target, options, &WriteOptions::default()).await.map(drop)
+    }
+
+    /// Runs admission for a subresource request that stores nothing, and returns its body as admitted.
+    ///
+    /// # Errors
+    /// What admission refuses, and 404.
+    pub(crate) async fn admit(
+        &self,
+        caller: &Caller,
+        operation: Operation,
+        target: &Target,
+        body: &Value,
+        options: &WriteOptions,
+    ) -> Result<Value, Status> {
+        let asking = Asking { caller, dry_run: options.dry_run, warnings: &options.warnings };
+        let mut admitted = Value::Null;
         let plan = |known: &Known<'_>| {
             let current = self.current(known.view, target)?;
-            let mut options = options.clone();
-            self.mutate(known, asking, Operation::Connect, target, &mut options, None)?;
-            self.validate(known, asking, Operation::Connect, target, &mut options, None)?;
+            admitted.clone_from(body);
+            self.mutate(known, asking, operation, target, &mut admitted, None)?;
+            self.validate(known, asking, operation, target, &mut admitted, None)?;
             Ok(Plan::Settled(current))
         };
-        self.carry_out(caller, false, plan).await.map(drop)
+        self.carry_out(caller, false, plan).await?;
+        Ok(admitted)
     }
 }

@@ -35,8 +35,15 @@ impl Api {
     ) -> Result<Arc<Object>, Status> {
         let object = addressed(target, decode(target, json, options)?)?;
         let uid = uuid::Uuid::new_v4().to_string();
-        let plan =
-            |known: &Known<'_>| self.plan_create(known, caller, target, &object, &uid, options, Ownership::Changes);
+        let has_revision = target.name.is_empty() && seen_revision(&object)?.is_some();
+        let plan = |known: &Known<'_>| {
+            let plan = self.plan_create(known, caller, target, &object, &uid, options, Ownership::Changes);
+            // As upstream, admission has its say before storage does.
+            if has_revision && matches!(plan, Ok(_) | Err(Halt::Refused(Status { code: 409, .. }))) {
+                return Err(Status::bad_request("resourceVersion should not be set on objects to be created").into());
+            }
+            plan
+        };
         Ok(self.carry_out(caller, options.dry_run, plan).await?.object)
     }
 
@@ -85,6 +92,7 @@ impl Api {
         // Before anything is drawn: what exists is refused for its name, not for its address.
         if let Some(there) = view.get(&target.key()) {
             faults(&object)?;
+            self.validate_existing(known, asking, &target, &mut object)?;
             let mut exists = Status::already_exists(info.group, info.plural, &target.name);
             if there.meta.deleting {
                 exists.message = format!("object is being deleted: {}", exists.message);
@@ -166,8 +174,6 @@ pub(super) fn addressed(target: &Target, mut object: Value) -> Result<Value, Sta
             )));
         }
         set(&mut object, "metadata.name", target.name.as_str());
-    } else if seen_revision(&object)?.is_some() {
-        return Err(Status::bad_request("resourceVersion should not be set on objects to be created"));
     }
     Ok(object)
 }

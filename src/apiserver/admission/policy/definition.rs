@@ -38,10 +38,14 @@ pub(super) struct Definition {
     pub mutations: Vec<Mutation>,
     /// `auditAnnotations`: their keys, expressions as they were written, and compiled.
     pub annotations: Vec<(String, String, Expression)>,
+    /// `reinvocationPolicy: IfNeeded`.
+    pub reinvoked: bool,
+    /// A rule does not compile, for example under stricter limits than when it was written. The failure policy applies.
+    pub is_broken: bool,
 }
 
 impl Definition {
-    /// Reads a policy. What does not compile was refused when it was written.
+    /// Reads and compiles a policy.
     pub fn read(object: &Object, json: &Value) -> Vec<Self> {
         let spec = json.at("spec");
         let params = spec.at("paramKind");
@@ -73,15 +77,20 @@ impl Definition {
             let text = one.text("valueExpression");
             Some((one.text("key").to_owned(), text.to_owned(), environment.compile(text).ok()?))
         };
+        let validations: Vec<Validation> = spec.list("validations").iter().filter_map(validation).collect();
+        let mutations: Vec<Mutation> = spec.list("mutations").iter().filter_map(mutation).collect();
         vec![Self {
+            reinvoked: spec.text("reinvocationPolicy") == "IfNeeded",
+            is_broken: validations.len() + mutations.len()
+                < spec.list("validations").len() + spec.list("mutations").len(),
             name: object.key.name().to_owned(),
             kind: if validates { "ValidatingAdmissionPolicy" } else { "MutatingAdmissionPolicy" },
             matching: Matching::read(spec.at("matchConstraints")),
             conditions: conditions.collect(),
             params: with_params.then(|| (params.text("apiVersion").to_owned(), params.text("kind").to_owned())),
             ignored: spec.text("failurePolicy") == "Ignore",
-            validations: spec.list("validations").iter().filter_map(validation).collect(),
-            mutations: spec.list("mutations").iter().filter_map(mutation).collect(),
+            validations,
+            mutations,
             annotations: spec.list("auditAnnotations").iter().filter_map(annotation).collect(),
         }]
     }

@@ -2,9 +2,12 @@
 
 mod binding;
 mod definition;
+mod param_access;
 mod params;
 #[cfg(test)]
 mod tests;
+
+pub(super) use param_access::ParamAccess;
 
 use super::webhook::is_exempt;
 use super::webhook::request::{Told, conditions_hold, take_in};
@@ -34,6 +37,8 @@ struct Applied {
     binding: usize,
     kind: Arc<dyn Strategy>,
     params: Value,
+    /// Why the policy cannot be evaluated. Its failure policy is `Fail`.
+    failure: Option<String>,
 }
 
 impl Policies {
@@ -62,19 +67,26 @@ fn applied(review: &Review<'_>, definitions: &[Definition], bindings: &[Binding]
         if bound.matching.as_ref().is_some_and(|matching| !matching.narrows_to(review)) {
             continue;
         }
-        match conditions_hold(&definition.conditions, review, &kind) {
-            Ok(true) => {}
-            Ok(false) => continue,
+        let params = match params::of(review, definition, bound) {
+            Ok(params) => params,
             Err(_) if definition.ignored => continue,
-            Err(fault) => return Err(refused(review, definition, bound, &fault.to_string(), "")),
-        }
-        match params::of(review, definition, bound) {
-            Ok(params) => {
-                let one = |params| Applied { definition: place, binding, kind: kind.clone(), params };
-                all.extend(params.into_iter().map(one));
+            // A request that the conditions leave out does not depend on the parameters.
+            Err(_) if matches!(conditions_hold(&definition.conditions, review, &kind, &Value::Null), Ok(false)) => {
+                continue;
             }
-            Err(_) if definition.ignored => {}
             Err(why) => return Err(refused(review, definition, bound, &why, "")),
+        };
+        for params in params {
+            let failure = match conditions_hold(&definition.conditions, review, &kind, &params) {
+                Ok(false) => continue,
+                Ok(true) if definition.is_broken && !definition.ignored => {
+                    Some("an expression of the policy does not compile; apply the policy again to see why".to_owned())
+                }
+                Ok(true) => None,
+                Err(_) if definition.ignored => continue,
+                Err(fault) => Some(fault.to_string()),
+            };
+            all.push(Applied { definition: place, binding, kind: kind.clone(), params, failure });
         }
     }
     Ok(all)
@@ -84,9 +96,7 @@ fn applied(review: &Review<'_>, definitions: &[Definition], bindings: &[Binding]
 fn refused(review: &Review<'_>, definition: &Definition, binding: &Binding, why: &str, reason: &str) -> Halt {
     let info = review.target.info();
     let message =
-        format!("{} {:?} with binding {:?} denied request: {why}", definition.kind, definition.name, binding.name);
-    // Upstream quotes these names so.
-    let message = message.replace('"', "'");
+        format!("{} '{}' with binding '{}' denied request: {why}", definition.kind, definition.name, binding.name);
     let mut status = Status::forbidden(info.group, info.plural, &review.target.name, &message);
     (status.code, status.reason) = match reason {
         "Unauthorized" => (401, "Unauthorized"),
@@ -127,7 +137,7 @@ impl Admission for Validating {
             };
             for (place, why, reason) in violations(review, definition, &one, &mut notes) {
                 // What cannot be noted is refused, whatever else becomes of violations.
-                let unnoted = place == definition.validations.len();
+                let unnoted = one.failure.is_none() && place == definition.validations.len();
                 if binding.warns && !unnoted {
                     let kind = definition.kind;
                     let (name, bound) = (&definition.name, &binding.name);
@@ -164,6 +174,9 @@ fn violations(
     one: &Applied,
     notes: &mut Notes,
 ) -> Vec<(usize, String, String)> {
+    if let Some(why) = &one.failure {
+        return vec![(0, why.clone(), String::new())];
+    }
     let told = Told::of(review, &*one.kind);
     let inputs = told.inputs().with("params", &one.params);
     let (mut budget, mut found) = (Budget::for_request(), Vec::new());
@@ -235,20 +248,38 @@ impl Admission for Mutating {
             return Ok(());
         }
         let (definitions, bindings) = self.0.all(review);
+        // Policies that run again if a later one changes the object, each with the object as it left it.
+        let mut reinvoked = Vec::new();
         for one in applied(review, &definitions, &bindings)? {
             let (Some(definition), Some(binding)) = (definitions.get(one.definition), bindings.get(one.binding)) else {
                 continue;
             };
-            for mutation in &definition.mutations {
-                match changed(review, mutation, &one).and_then(|made| take_in(review, &*one.kind, made)) {
-                    Ok(()) => {}
-                    Err(_) if definition.ignored => {}
-                    Err(why) => return Err(refused(review, definition, binding, &why, "")),
-                }
+            apply(review, definition, binding, &one)?;
+            if definition.reinvoked {
+                reinvoked.push((definition, binding, one, review.object.clone()));
+            }
+        }
+        for (definition, binding, one, left) in reinvoked {
+            if left != *review.object {
+                apply(review, definition, binding, &one)?;
             }
         }
         Ok(())
     }
+}
+
+/// Applies the mutations of one policy.
+fn apply(review: &mut Review<'_>, definition: &Definition, binding: &Binding, one: &Applied) -> Result<(), Halt> {
+    if let Some(why) = &one.failure {
+        return Err(refused(review, definition, binding, why, ""));
+    }
+    for mutation in &definition.mutations {
+        match changed(review, mutation, one).and_then(|made| take_in(review, &*one.kind, made)) {
+            Err(why) if !definition.ignored => return Err(refused(review, definition, binding, &why, "")),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// The object that a mutation makes of the present one.

@@ -28,6 +28,12 @@ pub(super) fn of(review: &Review<'_>, definition: &Definition, binding: &Binding
         "" if info.namespaced => review.target.namespace.as_str(),
         namespace => namespace,
     };
+    if info.namespaced == namespace.is_empty() {
+        return Err(match info.namespaced {
+            true => "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources".to_owned(),
+            false => "paramRef.namespace must not be provided for a cluster-scoped `paramKind`".to_owned(),
+        });
+    }
     let resource = Resource::new(info.group, info.plural);
     let json = |object: &Arc<Object>| {
         let shown = found.shown(&object.json, object.revision);

@@ -153,12 +153,13 @@ pub(in super::super) fn conditions_hold(
     conditions: &[(String, Expression)],
     review: &Review<'_>,
     kind: &Arc<dyn Strategy>,
+    params: &Value,
 ) -> Result<bool, Fault> {
     if conditions.is_empty() {
         return Ok(true);
     }
     let told = Told::of(review, &**kind);
-    let inputs = told.inputs();
+    let inputs = told.inputs().with("params", params);
     let (mut budget, mut fault) = (Budget::for_conditions(), None);
     for (_, condition) in conditions {
         match condition.evaluate(&inputs, &mut budget) {

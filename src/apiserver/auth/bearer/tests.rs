@@ -42,9 +42,9 @@ fn a_file_of_tokens_counts_as_it_is_now() {
     assert_eq!(jane.groups, ["dev", "ops", "system:authenticated"]);
     assert_eq!(of(&file, "t2", &view).unwrap().name, "joe, the second");
     assert_eq!((of(&file, "t3", &view), of(&file, "", &view)), (None, None));
-    // Who writes nonsense locks nobody out, and who takes a token out does so at once.
-    std::fs::write(&path, "t1,jane\n").unwrap();
-    assert!(of(&file, "t1", &view).is_some());
+    // A malformed line locks nobody else out, and does not keep a removed token valid.
+    std::fs::write(&path, "t3,jim\nt4,\"open,4\nt1,jane,7\n").unwrap();
+    assert_eq!(["t1", "t2", "t3", "t4"].map(|token| of(&file, token, &view).is_some()), [true, false, false, false]);
     std::fs::write(&path, "t2,joe,8\n").unwrap();
     assert_eq!((of(&file, "t1", &view), of(&file, "t2", &view).unwrap().name.as_str()), (None, "joe"));
     std::fs::remove_file(&path).unwrap();
@@ -80,4 +80,16 @@ fn a_bootstrap_token_is_what_its_secret_says() {
         assert!(BootstrapTokens.user(other, &view, 1_800_000_000).unwrap().is_err(), "{other}");
     }
     assert!(BootstrapTokens.user("nobody.0123456789abcdef", &view, 1_800_000_000).is_none());
+}
+
+#[test]
+fn a_token_file_is_read_as_people_type_it() {
+    let (dir, view) = (tempfile::tempdir().unwrap(), View::default());
+    let path = dir.path().join("tokens.csv");
+    let text = "\u{feff}t0,first,0\r\n# staff\r\n  \r\n#t2,joe,8\r\n t1 , jane, 7, \"dev, ops\" \r\n\r\n";
+    std::fs::write(&path, text).unwrap();
+    let file = TokenFile::new(path);
+    let jane = UserInfo { uid: "7".to_owned(), ..UserInfo::new("jane", ["dev".to_owned(), "ops".to_owned()]) };
+    assert_eq!(of(&file, "t1", &view), Some(jane));
+    assert_eq!(["t0", "t2", "#t2"].map(|token| of(&file, token, &view).is_some()), [true, false, false]);
 }

@@ -3,17 +3,18 @@
 use super::Tokens;
 use crate::auth::UserInfo;
 use parking_lot::Mutex;
+use raftsman_api::yaml;
 use raftsman_state::View;
 use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Users by their tokens' hashes.
 type Users = HashMap<[u8; 32], UserInfo>;
-/// Which state of the file was read: another inode, size or time is another one.
+/// Which state of the file was read: inode, size and ctime, which also moves when its permissions are fixed.
 type Stamp = [i64; 4];
 
 /// The file.
@@ -23,35 +24,54 @@ pub(super) struct TokenFile {
 }
 
 fn stamp(file: &Metadata) -> Stamp {
-    [file.ino().cast_signed(), file.size().cast_signed(), file.mtime(), file.mtime_nsec()]
+    [file.ino().cast_signed(), file.size().cast_signed(), file.ctime(), file.ctime_nsec()]
 }
 
-/// Reads lines of token, user, uid and, in quotes, groups.
-fn parse(text: &str) -> Result<Users, String> {
-    let mut users = Users::new();
-    let mut reader = csv::ReaderBuilder::new().has_headers(false).flexible(true).from_reader(text.as_bytes());
-    for (at, record) in reader.records().enumerate() {
-        let record = record.map_err(|error| error.to_string())?;
-        let field = |place: usize| record.get(place).unwrap_or_default().to_owned();
-        if record.len() < 3 {
-            return Err(format!(
-                "record {} must have at least 3 columns (token, user name, user uid), found {}",
-                at + 1,
-                record.len()
-            ));
-        }
-        if field(0).is_empty() {
-            tracing::warn!(record = at + 1, "a token in the file of tokens is empty: it is left out");
-            continue;
-        }
-        let groups = field(3);
-        let groups = groups.split(',').filter(|_| !groups.is_empty()).map(str::to_owned);
-        let user = UserInfo { uid: field(2), ..UserInfo::new(field(1), groups) };
-        if users.insert(Sha256::digest(field(0)).into(), user).is_some() {
-            tracing::warn!(record = at + 1, "a token is twice in the file of tokens: the last one counts");
+/// Splits a CSV line. Whitespace around a field is dropped, also around its quotes.
+fn fields(line: &str) -> Result<Vec<String>, &'static str> {
+    let (mut fields, mut field, mut quoted) = (Vec::new(), String::new(), false);
+    let mut chars = line.chars().peekable();
+    while let Some(next) = chars.next() {
+        match next {
+            '"' if quoted && chars.next_if_eq(&'"').is_some() => field.push('"'),
+            '"' if quoted || field.trim().is_empty() => quoted = !quoted,
+            ',' if !quoted => fields.push(std::mem::take(&mut field).trim().to_owned()),
+            other => field.push(other),
         }
     }
-    Ok(users)
+    fields.push(field.trim().to_owned());
+    if quoted { Err("a quote is not closed") } else { Ok(fields) }
+}
+
+/// Reads a line of token, user, uid and, in quotes, groups.
+fn entry(line: &str) -> Result<(String, UserInfo), &'static str> {
+    let fields = fields(line)?;
+    let [token, name, uid, rest @ ..] = fields.as_slice() else {
+        return Err("expected token, user name and uid, separated by commas");
+    };
+    if token.is_empty() || name.is_empty() {
+        return Err("the token or the user name is empty");
+    }
+    let groups = rest.first().into_iter().flat_map(|groups| groups.split(',')).map(str::trim);
+    let groups = groups.filter(|group| !group.is_empty()).map(str::to_owned);
+    Ok((token.clone(), UserInfo { uid: uid.clone(), ..UserInfo::new(name, groups) }))
+}
+
+/// Reads the file. A malformed line affects only its own token: it neither locks others out nor keeps removed ones valid.
+fn parse(path: &Path, text: &str) -> Users {
+    let (file, mut users) = (path.display(), Users::new());
+    let lines = text.lines().map(str::trim).zip(1_usize..);
+    for (text, line) in lines.filter(|(text, _)| !text.is_empty() && !text.starts_with('#')) {
+        match entry(text) {
+            Ok((token, user)) => {
+                if users.insert(Sha256::digest(token).into(), user).is_some() {
+                    tracing::warn!(%file, line, "duplicate token in the token file; the last one counts");
+                }
+            }
+            Err(error) => tracing::error!(%file, line, error, "ignoring a malformed line of the token file"),
+        }
+    }
+    users
 }
 
 impl TokenFile {
@@ -63,7 +83,7 @@ impl TokenFile {
         file
     }
 
-    /// Who is in it now. What cannot be read leaves things as they were; without a file there is nobody.
+    /// The users in the file as it is now; none if it cannot be read.
     fn users(&self) -> Arc<Users> {
         let now = std::fs::metadata(&self.path).map(|file| stamp(&file));
         let mut read = self.read.lock();
@@ -71,20 +91,15 @@ impl TokenFile {
         if read.0 == known {
             return read.1.clone();
         }
-        let file = self.path.display();
-        let found = match now {
+        let bytes = now.and_then(|_| std::fs::read(&self.path));
+        let users = match bytes.map_err(|error| error.to_string()).and_then(|bytes| yaml::text(&bytes)) {
+            Ok(text) => parse(&self.path, &text),
             Err(error) => {
-                tracing::error!(%file, %error, "nobody can sign in by the file of tokens");
-                Ok(Users::new())
-            }
-            Ok(_) => {
-                std::fs::read_to_string(&self.path).map_err(|error| error.to_string()).and_then(|text| parse(&text))
+                tracing::error!(file = %self.path.display(), error, "cannot read the token file; rejecting its tokens");
+                Users::new()
             }
         };
-        match found {
-            Ok(users) => read.1 = Arc::new(users),
-            Err(why) => tracing::error!(%file, why, "the file of tokens cannot be read: what it said before counts"),
-        }
+        read.1 = Arc::new(users);
         read.0 = known;
         read.1.clone()
     }

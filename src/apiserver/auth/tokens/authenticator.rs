@@ -6,13 +6,17 @@ use super::keys::TokenKeys;
 use super::of_secret;
 use crate::auth::UserInfo;
 use parking_lot::Mutex;
-use raftsman_state::{Key, Resource, View};
+use raftsman_api::{meta, time};
+use raftsman_state::{Key, Object, Resource, View};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Tokens whose signature need not be computed again: that costs more than the rest of a small request.
 const REMEMBERED: usize = 4096;
+/// A token outlives the `deletionTimestamp` of what it is bound to by this much, as upstream.
+const DELETION_LEEWAY_SECONDS: i64 = 60;
 
 /// Knows whom tokens of service accounts prove.
 pub(in crate::auth) struct ServiceAccountTokens {
@@ -75,7 +79,7 @@ pub(super) fn user(
     }
     let bound = &claims.kubernetes;
     let (namespace, account) = (bound.namespace.as_str(), &bound.serviceaccount);
-    exists(view, "serviceaccounts", namespace, account)?;
+    exists(view, "serviceaccounts", namespace, account, now)?;
     let mut user = UserInfo::service_account(namespace, &account.name);
     user.uid.clone_from(&account.uid);
     let mut extra = |key: &str, value: &str| {
@@ -83,16 +87,16 @@ pub(super) fn user(
     };
     extra("credential-id", &format!("JTI={}", claims.jti));
     if let Some(pod) = &bound.pod {
-        exists(view, "pods", namespace, pod)?;
+        exists(view, "pods", namespace, pod, now)?;
         extra("pod-name", &pod.name);
         extra("pod-uid", &pod.uid);
     }
     if let Some(secret) = &bound.secret {
-        exists(view, "secrets", namespace, secret)?;
+        exists(view, "secrets", namespace, secret, now)?;
     }
     if let Some(node) = &bound.node {
         if bound.pod.is_none() {
-            exists(view, "nodes", "", node)?;
+            exists(view, "nodes", "", node, now)?;
         }
         extra("node-name", &node.name);
         extra("node-uid", &node.uid);
@@ -100,10 +104,15 @@ pub(super) fn user(
     Ok((user, meant))
 }
 
-/// The very object is there still.
-fn exists(view: &View, plural: &str, namespace: &str, named: &Named) -> Result<(), String> {
+/// Checks that the object exists with the same uid, and is not merely held back by a finalizer.
+fn exists(view: &View, plural: &str, namespace: &str, named: &Named, now: i64) -> Result<(), String> {
     let found = view.get(&Key::new(&Resource::from(plural), namespace, &named.name));
-    if found.is_some_and(|object| *object.meta.uid == *named.uid) {
+    let is_deleted = |object: &Object| {
+        let object: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+        let deleted_at = meta::deletion_timestamp(&object).and_then(time::parse);
+        deleted_at.is_none_or(|deleted_at| deleted_at.as_second() < now - DELETION_LEEWAY_SECONDS)
+    };
+    if found.is_some_and(|object| *object.meta.uid == *named.uid && !(object.meta.deleting && is_deleted(object))) {
         return Ok(());
     }
     Err(format!("the token ended with {plural} {namespace}/{}", named.name))

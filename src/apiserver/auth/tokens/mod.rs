@@ -15,4 +15,4 @@ pub(super) use authenticator::ServiceAccountTokens;
 pub(super) use key_file::KeyFile;
 pub(crate) use keys::TokenKeys;
 pub use of_pod::PodToken;
-pub(crate) use request::{OF_PODS, Requested, issue};
+pub(crate) use request::OF_PODS;

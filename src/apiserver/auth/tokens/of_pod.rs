@@ -1,14 +1,11 @@
 //! Tokens that nodes fetch for the volumes of their pods.
 
-use super::keys::TokenKeys;
-use super::request::{Requested, issue};
-use crate::write::{Api, store_error};
+use crate::write::{Api, Caller, Target, WriteOptions, store_error};
+use raftsman_api::kind::Subresource;
 use raftsman_api::status::Status;
-use raftsman_api::time;
 use raftsman_api::value::At;
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Value, json};
-use std::time::SystemTime;
 
 /// What a `serviceAccountToken` source of a projected volume asks for.
 #[derive(Debug, Clone, Copy)]
@@ -34,22 +31,20 @@ impl Api {
     /// 403 if the pod is not the node's or no volume of it asks for such a token; what a `TokenRequest` is refused for; 503
     /// while this master has no key.
     pub async fn pod_token(&self, asked: &PodToken<'_>) -> Result<String, Status> {
-        let Some(keys) = self.access.tokens() else {
-            return Err(Status::unavailable("this master has no key for service accounts' tokens yet"));
-        };
         let view = self.store.read().await.map_err(|error| store_error(&error))?;
-        let now = time::from_system(SystemTime::now()).as_second();
-        issue_for(keys, &view, asked, now, uuid::Uuid::new_v4().to_string())
+        let (account, request) = token_request(&view, asked)?;
+        drop(view);
+        let target = Target::named("", "v1", "serviceaccounts", asked.namespace, &account)
+            .ok_or_else(|| Status::internal("serviceaccounts are not served"))?;
+        let caller = Caller::system(format!("system:node:{}", asked.node), "kubelet");
+        let options = WriteOptions::default();
+        let response = self.create_token(&caller, &target.part(Subresource::Token), request, &options).await?;
+        Ok(response.text("status.token").to_owned())
     }
 }
 
-pub(super) fn issue_for(
-    keys: &TokenKeys,
-    view: &View,
-    asked: &PodToken<'_>,
-    now: i64,
-    id: String,
-) -> Result<String, Status> {
+/// The pod's service account, and the `TokenRequest` to make of it.
+pub(super) fn token_request(view: &View, asked: &PodToken<'_>) -> Result<(String, Value), Status> {
     let PodToken { node, namespace, name, uid, audience, seconds } = *asked;
     let found = view.get(&Key::new(&Resource::from("pods"), namespace, name));
     let pod = found.ok_or_else(|| Status::not_found("", "pods", name))?;
@@ -68,7 +63,5 @@ pub(super) fn issue_for(
     let body = json!({ "spec": {
         "audiences": audiences, "expirationSeconds": seconds, "boundObjectRef": bound,
     } });
-    let account = pod.text("spec.serviceAccountName");
-    let answer = issue(keys, view, Requested { namespace, name: account, body: &body, now, id })?;
-    Ok(answer.text("status.token").to_owned())
+    Ok((pod.text("spec.serviceAccountName").to_owned(), body))
 }

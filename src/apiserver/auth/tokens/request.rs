@@ -2,9 +2,13 @@
 
 use super::claims::{Bound, Claims, Named};
 use super::keys::TokenKeys;
+use crate::admission::Operation;
+use crate::audit;
+use crate::write::{Api, Caller, Target, WriteOptions};
+use jiff::Timestamp;
 use raftsman_api::status::{Cause, Status};
 use raftsman_api::time;
-use raftsman_api::value::{At, set};
+use raftsman_api::value::{At, set, set_default};
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::{Value, json};
 
@@ -28,6 +32,39 @@ pub(crate) struct Requested<'a> {
     pub(crate) now: i64,
     /// The token's own.
     pub(crate) id: String,
+}
+
+impl Api {
+    /// Admits a `TokenRequest` for the service account at `target`, and answers it.
+    ///
+    /// # Errors
+    /// What admission or [`issue`] refuses; 503 while this master has no key.
+    pub(crate) async fn create_token(
+        &self,
+        caller: &Caller,
+        target: &Target,
+        mut request: Value,
+        options: &WriteOptions,
+    ) -> Result<Value, Status> {
+        if !request.is_object() {
+            return Err(Status::bad_request("the body must be a TokenRequest"));
+        }
+        let (namespace, name) = (target.namespace.as_str(), target.name.as_str());
+        set(&mut request, "apiVersion", "authentication.k8s.io/v1");
+        set(&mut request, "kind", "TokenRequest");
+        set(&mut request, "metadata", json!({ "name": name, "namespace": namespace }));
+        set_default(&mut request, "spec.expirationSeconds", USUAL);
+        let request = self.admit(caller, Operation::Create, target, &request, options).await?;
+        let Some(keys) = self.access.tokens() else {
+            return Err(Status::unavailable("this master has no key for service accounts' tokens yet"));
+        };
+        let (now, id) = (Timestamp::now().as_second(), uuid::Uuid::new_v4().to_string());
+        let credential = format!("JTI={id}");
+        // Admission has just made a linearizable read, so this view is current.
+        let response = issue(keys, &self.store.view(), Requested { namespace, name, body: &request, now, id })?;
+        audit::annotate("authentication.kubernetes.io/issued-credential-id", credential);
+        Ok(response)
+    }
 }
 
 /// Answers with the `TokenRequest` and its token.
@@ -122,7 +159,7 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, asked: Requested<'_>) -> Resu
 }
 
 fn at(seconds: i64) -> String {
-    jiff::Timestamp::from_second(seconds).map(time::seconds).unwrap_or_default()
+    Timestamp::from_second(seconds).map(time::seconds).unwrap_or_default()
 }
 
 fn named(object: &std::sync::Arc<Object>) -> Named {

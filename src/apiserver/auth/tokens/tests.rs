@@ -1,9 +1,10 @@
 //! Tokens from their request to the user that they prove.
 #![allow(clippy::unwrap_used)]
 
-use super::of_pod::issue_for;
+use super::of_pod::token_request;
 use super::of_secret;
-use super::{KeyFile, PodToken, Requested, ServiceAccountTokens, TokenKeys, issue};
+use super::request::{Requested, issue};
+use super::{KeyFile, PodToken, ServiceAccountTokens, TokenKeys};
 use crate::auth::UserInfo;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -128,7 +129,10 @@ fn a_node_gets_what_the_volumes_of_its_own_pods_ask_for() {
     put(&mut state, "pods", "web-1", "u2", json!({ "spec": spec }));
     let asked = PodToken { node: "n1", namespace: "a", name: "web-1", uid: "u2", audience: "", seconds: 3607 };
     let issued = |asked: &PodToken<'_>| {
-        issue_for(keys.keys().unwrap(), &state.view(), asked, NOW, "id".into()).map_err(|refused| refused.code)
+        let (name, body) = token_request(&state.view(), asked).map_err(|refused| refused.code)?;
+        let requested = Requested { namespace: asked.namespace, name: &name, body: &body, now: NOW, id: "id".into() };
+        let answer = issue(keys.keys().unwrap(), &state.view(), requested).map_err(|refused| refused.code)?;
+        Ok::<_, u16>(answer.text("status.token").to_owned())
     };
     let token = issued(&asked).unwrap();
     let who = ServiceAccountTokens::new(keys.clone());
@@ -139,4 +143,21 @@ fn a_node_gets_what_the_volumes_of_its_own_pods_ask_for() {
     assert_eq!(issued(&PodToken { node: "n2", ..asked }), Err(403), "another node's pod");
     assert_eq!(issued(&PodToken { uid: "u1", ..asked }), Err(409), "an earlier pod of that name");
     assert_eq!(issued(&PodToken { name: "web-2", ..asked }), Err(404));
+}
+
+#[test]
+fn a_token_ends_a_minute_after_a_deletion_that_a_finalizer_holds() {
+    let keys = keys();
+    let who = ServiceAccountTokens::new(keys.clone());
+    for (plural, name, uid) in [("serviceaccounts", "web", "u1"), ("pods", "web-1", "u2")] {
+        let mut state = state();
+        let answer = ask(&keys, &state, json!({ "boundObjectRef": { "kind": "Pod", "name": "web-1" } })).unwrap();
+        let deleted_at = jiff::Timestamp::from_second(NOW + 30).unwrap().to_string();
+        let body = Body::plain(json!({ "metadata": { "deletionTimestamp": deleted_at } }).to_string());
+        let meta = Arc::new(Meta { uid: uid.into(), deleting: true, ..Meta::default() });
+        let op = Op::Put { key: Key::new(&plural.into(), "a", name), meta, body };
+        state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+        let is_valid = |now| sender(&who, &answer, &state.view(), now).unwrap().is_ok();
+        assert!(is_valid(NOW + 90) && !is_valid(NOW + 91), "{plural}");
+    }
 }

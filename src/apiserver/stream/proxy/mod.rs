@@ -4,7 +4,7 @@ mod links;
 
 use crate::http::{Answer, Asked, Front, pieces, whole};
 use crate::reach::{Io, Named, Place, Trust, open, wrap};
-use crate::write::store_error;
+use crate::write::{Caller, Target};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http::header::{
@@ -18,7 +18,9 @@ use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use links::Links;
+use raftsman_api::kind::Subresource;
 use raftsman_api::status::Status;
+use serde_json::json;
 use std::error::Error;
 use std::sync::Arc;
 
@@ -45,6 +47,19 @@ pub(crate) struct Proxied<'a> {
     pub rest: &'a str,
 }
 
+/// Runs admission for a request to the proxy of a pod, a Service or a node.
+///
+/// # Errors
+/// What admission refuses, and 404.
+pub(crate) async fn admit_proxy(front: &Front, what: &Proxied<'_>, asked: &Asked) -> Result<(), Status> {
+    let Named { plural, namespace, .. } = what.named;
+    let target = Target::named("", "v1", plural, namespace, what.named.object_name()?)
+        .ok_or_else(|| Status::internal(format!("{plural} are not served")))?;
+    let options = json!({ "kind": target.info().proxy_options(), "apiVersion": "v1", "path": what.rest });
+    let caller = Caller::client(asked.user.clone(), asked.manager());
+    front.api.may_connect(&caller, &target.part(Subresource::Proxy), &options).await
+}
+
 /// Passes a request on, and its answer back.
 ///
 /// # Errors
@@ -66,8 +81,8 @@ where
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         return moved(&format!("{}/{query}", uri.path()));
     }
-    let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
-    let place = Place::find(&view, front.api.config.node_port, &what.named)?;
+    admit_proxy(front, what, asked).await?;
+    let place = Place::find_pod(&front.api.store.view(), front.api.config.node_port, &what.named)?;
     let io = open(&front.nodes, &place).await?;
     let unreachable =
         |error: &dyn Error| Status::unavailable(format!("error trying to reach {}: {error}", place.shown()));
@@ -104,7 +119,8 @@ fn moved(to: &str) -> Result<Answer, Status> {
 fn request<B>(place: &Place, what: &Proxied<'_>, asked: &Asked, uri: &Uri, body: B, upgrades: bool) -> Request<B> {
     let mut path = if what.rest.is_empty() { "/".to_owned() } else { what.rest.to_owned() };
     // As the client wrote it: the parsed path has lost its escapes.
-    if let Some((_, rest)) = uri.path().split_once("/proxy/") {
+    // `/api/v1/namespaces/NAMESPACE/pods/NAME/proxy/REST`; namespace and name may be "proxy" too.
+    if let Some(rest) = uri.path().splitn(9, '/').nth(8) {
         path = format!("/{rest}");
     }
     if let Some(query) = uri.query() {

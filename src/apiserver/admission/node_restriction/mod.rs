@@ -1,0 +1,148 @@
+//! Limits what a node may write. Applies to the REST API and to the node stream alike: both use the one write path.
+
+mod labels;
+mod pods;
+
+pub use labels::node_may_set_label;
+pub(super) use pods::references_secret;
+
+use super::{Admission, Operation, Review};
+use crate::auth::{LEASE_NAMESPACE, node_name};
+use crate::outside::Halt;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use raftsman_api::kind::Subresource;
+use raftsman_api::status::Status;
+use raftsman_api::value::At;
+use serde_json::Value;
+use x509_parser::certification_request::X509CertificationRequest;
+use x509_parser::pem::parse_x509_pem;
+use x509_parser::prelude::FromDer as _;
+
+/// The fields of a claim that a node has no business with; it reports capacity, conditions and the state of a resize.
+const CLAIM_FIELDS: [&str; 8] = [
+    "metadata.labels",
+    "metadata.annotations",
+    "metadata.finalizers",
+    "metadata.ownerReferences",
+    "status.phase",
+    "status.accessModes",
+    "status.currentVolumeAttributesClassName",
+    "status.modifyVolumeStatus",
+];
+const KUBELET_SIGNERS: [&str; 2] = ["kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet"];
+
+/// The reason for which a write is forbidden.
+type Verdict = Result<(), String>;
+
+/// Upstream's `NodeRestriction`.
+pub(super) struct NodeRestriction;
+
+impl Admission for NodeRestriction {
+    fn name(&self) -> &'static str {
+        "NodeRestriction"
+    }
+
+    // In the first phase, so that a node is not held responsible for what webhooks add to its request.
+    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
+        let Some(node) = node_name(review.user).filter(|_| review.operation != Operation::Connect) else {
+            return Ok(());
+        };
+        let info = review.target.info();
+        admit(review, node).map_err(|why| Status::forbidden(info.group, info.plural, &review.target.name, &why).into())
+    }
+}
+
+fn admit(review: &Review<'_>, node: &str) -> Verdict {
+    require(!node.is_empty(), || format!("could not determine node from user {:?}", review.user.name))?;
+    let (target, info) = (review.target, review.target.info());
+    match (info.group, info.plural) {
+        ("", "nodes") => admit_node(review, node),
+        ("", "pods") => pods::admit_pod(review, node),
+        ("", "persistentvolumeclaims") => admit_claim(review, node),
+        ("", "serviceaccounts") if target.part == Some(Subresource::Token) => pods::admit_token(review, node),
+        ("certificates.k8s.io", "podcertificaterequests") => pods::admit_certificate_request(review, node),
+        ("certificates.k8s.io", "certificatesigningrequests") => admit_signing_request(review, node),
+        ("coordination.k8s.io", "leases") => {
+            require(target.namespace == LEASE_NAMESPACE && target.name == node, || {
+                format!("node {node:?} can only access the Lease {LEASE_NAMESPACE}/{node}")
+            })
+        }
+        ("storage.k8s.io", "csinodes") => {
+            require(target.name == node, || format!("node {node:?} can only access the CSINode of its own name"))
+        }
+        ("resource.k8s.io", "resourceslices") => {
+            let owner = review.old.unwrap_or(&*review.object).text("spec.nodeName");
+            require(owner == node, || format!("node {node:?} can only write ResourceSlices with its own nodeName"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn require(holds: bool, why: impl FnOnce() -> String) -> Verdict {
+    if holds { Ok(()) } else { Err(why()) }
+}
+
+/// The first of these fields that an update changes. Absent and empty count as equal.
+fn changed_field(review: &Review<'_>, fields: &[&'static str]) -> Option<&'static str> {
+    let is_empty = |value: &Value| match value {
+        Value::Array(items) => items.is_empty(),
+        Value::Object(entries) => entries.is_empty(),
+        other => other.is_null(),
+    };
+    let old = review.old?;
+    fields.iter().copied().find(|field| {
+        let (old, new) = (old.at(field), review.object.at(field));
+        old != new && !(is_empty(old) && is_empty(new))
+    })
+}
+
+fn admit_node(review: &Review<'_>, node: &str) -> Verdict {
+    let name = &review.target.name;
+    require(name == node, || format!("node {node:?} is not allowed to modify node {name:?}"))?;
+    if review.operation == Operation::Delete {
+        return Ok(());
+    }
+    let (new, old) = (&*review.object, review.old.unwrap_or(&Value::Null));
+    let source = "spec.configSource";
+    require(!new.has(source) || new.at(source) == old.at(source), || {
+        format!("node {node:?} is not allowed to set configSource")
+    })?;
+    // Taints keep workloads away from a node. An owner lets it have its own Node garbage-collected, taints included.
+    if let Some(field) = changed_field(review, &["spec.taints", "metadata.ownerReferences"]) {
+        return Err(format!("node {node:?} is not allowed to modify {}", field.rsplit('.').next().unwrap_or(field)));
+    }
+    let (before, after) = (old.at("metadata.labels"), new.at("metadata.labels"));
+    let keys = [before, after].into_iter().filter_map(Value::as_object).flat_map(serde_json::Map::keys);
+    let changed = keys.map(String::as_str).filter(|key| before.get(key) != after.get(key));
+    let registers = review.operation == Operation::Create;
+    let mut forbidden: Vec<&str> = changed.filter(|key| !node_may_set_label(review.user, key, registers)).collect();
+    forbidden.sort_unstable();
+    forbidden.dedup();
+    require(forbidden.is_empty(), || format!("node {node:?} is not allowed to modify labels: {}", forbidden.join(", ")))
+}
+
+fn admit_claim(review: &Review<'_>, node: &str) -> Verdict {
+    let updates_status = review.operation == Operation::Update && review.target.part == Some(Subresource::Status);
+    require(updates_status, || format!("node {node:?} may only update the status of a PersistentVolumeClaim"))?;
+    match changed_field(review, &CLAIM_FIELDS) {
+        Some(field) => Err(format!("node {node:?} is not allowed to update {field}")),
+        None => Ok(()),
+    }
+}
+
+fn admit_signing_request(review: &Review<'_>, node: &str) -> Verdict {
+    if review.operation != Operation::Create || !KUBELET_SIGNERS.contains(&review.object.text("spec.signerName")) {
+        return Ok(());
+    }
+    let own = requested_name(review.object.text("spec.request")).is_some_and(|name| name == review.user.name);
+    require(own, || format!("can only create a node CSR with CN=system:node:{node}"))
+}
+
+/// The common name in a base64-encoded PEM certificate request.
+fn requested_name(request: &str) -> Option<String> {
+    let (_, pem) = parse_x509_pem(&STANDARD.decode(request).ok()?).ok()?;
+    let (_, request) = X509CertificationRequest::from_der(&pem.contents).ok()?;
+    let name = request.certification_request_info.subject.iter_common_name().next()?;
+    name.as_str().ok().map(str::to_owned)
+}

@@ -1,0 +1,25 @@
+//! Runs a built-in plugin again after mutating policies and webhooks, so that containers which they inject get its defaults too.
+
+use super::{Admission, Review};
+use crate::outside::Halt;
+use raftsman_state::Resource;
+
+const MUTATORS: [&str; 2] = [
+    "admissionregistration.k8s.io/mutatingwebhookconfigurations",
+    "admissionregistration.k8s.io/mutatingadmissionpolicybindings",
+];
+
+/// The mutating phase of an idempotent plugin for new pods.
+pub(super) struct Reinvoked<P>(pub P);
+
+impl<P: Admission> Admission for Reinvoked<P> {
+    fn name(&self) -> &'static str {
+        self.0.name()
+    }
+
+    fn mutate(&self, review: &mut Review<'_>) -> Result<(), Halt> {
+        let view = review.known.view;
+        let is_configured = |resource: &&str| view.list(&Resource::from(*resource), None).next().is_some();
+        if review.creates("pods") && MUTATORS.iter().any(is_configured) { self.0.mutate(review) } else { Ok(()) }
+    }
+}
