@@ -157,6 +157,7 @@ fn resolve_names(args: &[String]) -> ExitCode {
 /// Runs the host's roles until TERM or INT.
 fn serve(config: HostConfig) -> anyhow::Result<()> {
     log();
+    raftsman_cli::pki::check_host(&config);
     raftsman_runtime::private_directory(&config.data_dir)
         .map_err(|error| anyhow::anyhow!("dataDir {}: {error}", config.data_dir.display()))?;
     install_tls()?;

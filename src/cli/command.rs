@@ -85,7 +85,7 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Members(command) => members::run(command).await,
         Command::Encryption(command) => encryption::run(command).await,
         Command::Backup(options) => backup::run(&options).await,
-        Command::Pki(command) => pki::run(command),
+        Command::Pki(command) => pki::run(command).await,
         Command::Completion(options) => {
             crate::out!("{}", completion::script(&options.shell.to_string(), "raftsman")?);
             Ok(ExitCode::SUCCESS)

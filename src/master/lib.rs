@@ -17,6 +17,7 @@ mod operations;
 mod peers;
 mod pki;
 mod policies;
+mod revocations;
 mod serve;
 mod vip;
 

@@ -1,7 +1,10 @@
 //! This host's keys, and who is at the other end of a connection.
 
 use crate::MasterError;
-use raftsman_api::config::Pki;
+use raftsman_api::config::{Pki, Role};
+use raftsman_apiserver::auth::check_host;
+use raftsman_pki::HostIdentity;
+use raftsman_state::View;
 use std::path::PathBuf;
 use std::time::Duration;
 use tonic::transport::{Certificate, CertificateDer, ClientTlsConfig};
@@ -60,6 +63,8 @@ pub struct Identity {
     pub name: String,
     /// Organisations.
     pub organisations: Vec<String>,
+    /// The host that it names; without roles if it names none.
+    pub certificate: HostIdentity,
 }
 
 impl Identity {
@@ -78,12 +83,20 @@ impl Identity {
         let subject = cert.subject();
         let name = subject.iter_common_name().next()?.as_str().ok()?.to_owned();
         let organisations = subject.iter_organization().filter_map(|o| o.as_str().ok().map(str::to_owned)).collect();
-        Some(Self { name, organisations })
+        Some(Self { name, organisations, certificate: HostIdentity::from_der(der).unwrap_or_default() })
     }
 
     /// The host's name: what follows the role in a common name.
     pub fn host(&self) -> &str {
         self.name.rsplit(':').next().unwrap_or_default()
+    }
+
+    /// The certificate grants this role, and its host has not left the cluster.
+    ///
+    /// # Errors
+    /// `permission_denied` with the reason.
+    pub fn require_current(&self, view: &View, role: Role) -> Result<(), tonic::Status> {
+        check_host(view, &self.certificate, role).map_err(|why| tonic::Status::permission_denied(why.to_string()))
     }
 
     /// It belongs to this organisation.

@@ -90,3 +90,29 @@ hosts:
     assert_eq!(problems.iter().filter(|problem| problem.contains("192.0.2.3")).count(), 1, "{problems:?}");
     assert!(cluster.host_config(&cluster.hosts[1], "-").network.load_balancer.is_empty(), "nodes need not know");
 }
+
+#[test]
+fn only_masters_certificates_name_the_virtual_address() {
+    let vip: IpAddr = "192.0.2.100".parse().unwrap();
+    let cluster = ClusterFile { vip: Some(vip), ..of(1, "192.0.2.21") };
+    let named: Vec<bool> = cluster.hosts.iter().map(|host| cluster.profile(host).addresses.contains(&vip)).collect();
+    assert_eq!(named, [true, false]);
+}
+
+#[test]
+fn host_names_may_have_dots_and_unusable_settings_are_named() {
+    let text = "
+cluster: prod
+timing: { nodeGraceSeconds: 0 }
+ports: { api: 6444 }
+hosts:
+- { name: m1.example.org, address: 192.0.2.1, roles: [master], names: [API.example.org, 'https://api'] }
+- { name: n1, address: 192.0.2.2, roles: [node], labels: { bad key: x, good: y } }
+";
+    let cluster: ClusterFile = serde_yaml::from_str(text).unwrap();
+    assert!(cluster.problems().iter().all(|problem| !problem.contains("].name")));
+    let mistakes = cluster.mistakes();
+    let fields: Vec<&str> = mistakes.iter().filter_map(|mistake| mistake.split(':').next()).collect();
+    assert_eq!(fields, ["timing.nodeGraceSeconds", "ports", "hosts[0].names", "hosts[1].labels"], "{mistakes:?}");
+    assert_eq!(of(3, "192.0.2.21").mistakes(), Vec::<String>::new());
+}

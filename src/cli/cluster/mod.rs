@@ -5,8 +5,8 @@ use raftsman_api::config::{
     AuditConfig, AuthenticationConfig, BackupConfig, EncryptionConfig, HostConfig, MasterAddress, NetworkConfig, Pki,
     Ports, Role, SchedulerConfig, Timing,
 };
-use raftsman_api::yaml;
-use raftsman_pki::HostProfile;
+use raftsman_api::{format, yaml};
+use raftsman_pki::{HostProfile, validate_host_name};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct HostEntry {
-    /// Its name: a DNS label.
+    /// Its name: a DNS name of at most 63 characters.
     pub name: String,
     /// Its address, reached by all others.
     pub address: IpAddr,
@@ -132,8 +132,8 @@ impl ClusterFile {
             problems.push("hosts: none has the role master".to_owned());
         }
         for (at, host) in self.hosts.iter().enumerate() {
-            if !is_dns_label(&host.name) {
-                problems.push(format!("hosts[{at}].name: {:?} is no DNS label (a-z, 0-9 and -)", host.name));
+            if let Err(rule) = validate_host_name(&host.name) {
+                problems.push(format!("hosts[{at}].name: {:?} {rule}", host.name));
             }
             if self.hosts[..at].iter().any(|other| other.name == host.name || other.address == host.address) {
                 problems.push(format!("hosts[{at}]: name {:?} or address {} is used twice", host.name, host.address));
@@ -160,6 +160,38 @@ impl ClusterFile {
             }
         }
         problems
+    }
+
+    /// Settings that cannot work as meant. `pki init` refuses them; `pki issue` only warns, as a cluster may run with them.
+    pub fn mistakes(&self) -> Vec<String> {
+        let mut mistakes = self.hosts_in_ranges();
+        if self.timing.node_grace_seconds == 0 {
+            mistakes.push("timing.nodeGraceSeconds: must be at least 1, or every node counts as lost".to_owned());
+        }
+        if self.timing.default_toleration_seconds < 0 {
+            mistakes.push("timing.defaultTolerationSeconds: must not be negative".to_owned());
+        }
+        let Ports { api, peer, node } = self.ports;
+        if [api, peer, node].contains(&0) || api == peer || api == node || peer == node {
+            mistakes.push("ports: api, peer and node must be three different ports other than 0".to_owned());
+        }
+        for (at, host) in self.hosts.iter().enumerate() {
+            for (key, value) in &host.labels {
+                let problems = format::qualified_name(key).into_iter().chain(format::label_value(value));
+                mistakes.extend(problems.map(|problem| format!("hosts[{at}].labels: {key:?}: {value:?}: {problem}")));
+            }
+            if !host.labels.is_empty() && !host.roles.contains(&Role::Node) {
+                mistakes.push(format!("hosts[{at}].labels: only a host with the role node has labels"));
+            }
+            let is_valid = |name: &&String| {
+                let domain = name.strip_prefix("*.").unwrap_or(name).to_lowercase();
+                name.parse::<IpAddr>().is_ok() || format::dns_subdomain(&domain).is_empty()
+            };
+            for name in host.names.iter().filter(|name| !is_valid(name)) {
+                mistakes.push(format!("hosts[{at}].names: {name:?} is neither a DNS name nor an IP address"));
+            }
+        }
+        mistakes
     }
 
     /// Hosts whose addresses pods or Services would take: whoever talks to such a host would be answered by somebody else.
@@ -223,10 +255,12 @@ impl ClusterFile {
 
     /// What the host's certificate says.
     pub fn profile(&self, host: &HostEntry) -> HostProfile {
+        // A node with the virtual address in its certificate could impersonate the control plane.
+        let vip = self.vip.filter(|_| host.roles.contains(&Role::Master));
         HostProfile {
             name: host.name.clone(),
             roles: host.roles.clone(),
-            addresses: std::iter::once(host.address).chain(host.second_address).chain(self.vip).collect(),
+            addresses: std::iter::once(host.address).chain(host.second_address).chain(vip).collect(),
             kubernetes: self.network.kubernetes_ip(),
             domain: self.network.domain.clone(),
             extra: host.names.clone(),

@@ -1,5 +1,6 @@
 //! `raftsman pki`: bundles for the hosts of a cluster file.
 
+use super::revoke::{self, RevokeOptions};
 use crate::cluster::ClusterFile;
 use crate::kubeconfig::admin_kubeconfig;
 use anyhow::{Context, bail, ensure};
@@ -15,6 +16,8 @@ pub enum PkiCommand {
     Init(Bundle),
     /// Make bundles for further hosts, or new ones for some, with the authority that `pki init` made
     Issue(Bundle),
+    /// Lock a node out: masters and nodes refuse every certificate that it was issued so far
+    Revoke(Box<RevokeOptions>),
 }
 
 /// Where from and where to.
@@ -31,16 +34,17 @@ pub struct Bundle {
 }
 
 /// Runs it.
-pub fn run(command: PkiCommand) -> anyhow::Result<ExitCode> {
+pub async fn run(command: PkiCommand) -> anyhow::Result<ExitCode> {
     match command {
+        PkiCommand::Revoke(options) => revoke::run(&options).await,
         PkiCommand::Init(bundle) => {
             let ca = bundle.out.join("ca");
             if ca.join("ca.crt").exists() {
                 bail!("{} has an authority already; use `raftsman pki issue` to make bundles with it", ca.display());
             }
             let cluster = ClusterFile::read(&bundle.file)?;
-            let astray = cluster.hosts_in_ranges();
-            ensure!(astray.is_empty(), "cluster file {}: {}", bundle.file.display(), astray.join("; "));
+            let mistakes = cluster.mistakes();
+            ensure!(mistakes.is_empty(), "cluster file {}: {}", bundle.file.display(), mistakes.join("; "));
             if let Some(advice) = cluster.advice() {
                 eprintln!("Warning: {advice}");
             }
@@ -53,7 +57,7 @@ pub fn run(command: PkiCommand) -> anyhow::Result<ExitCode> {
             }
             let cluster = ClusterFile::read(&bundle.file)?;
             // The cluster may run so, and needs its certificates.
-            cluster.hosts_in_ranges().iter().for_each(|host| eprintln!("Warning: {host}"));
+            cluster.mistakes().iter().for_each(|mistake| eprintln!("Warning: {mistake}"));
             write(&bundle, &cluster)
         }
     }
@@ -88,12 +92,22 @@ fn write(bundle: &Bundle, cluster: &ClusterFile) -> anyhow::Result<ExitCode> {
     ))?;
     raftsman_pki::write_private(&file, &text)?;
     crate::outln!("admin: {}", file.display());
-    crate::outln!(
-        "\nCopy each hosts/NAME to {} on its machine and start there:\n  raftsman serve --config {}/config.yaml",
-        cluster.config_dir.display(),
-        cluster.config_dir.display()
-    );
+    crate::outln!("\n{}", next_steps(&bundle.out, &cluster.config_dir));
     Ok(ExitCode::SUCCESS)
+}
+
+fn next_steps(out: &Path, config_dir: &Path) -> String {
+    let (out, config_dir) = (out.display(), config_dir.display());
+    format!(
+        "Next, for each host:\n  \
+         1. Copy the contents of {out}/hosts/NAME into {config_dir} on its machine.\n  \
+         2. Install raftsman there and run `systemctl restart raftsman`\n     \
+         (without systemd: `raftsman serve --config {config_dir}/config.yaml`).\n\
+         Then, from here:\n  \
+         export KUBECONFIG={out}/admin.kubeconfig\n  \
+         raftsman get nodes\n\
+         Keep {out}/ca private: its key signs for the whole cluster."
+    )
 }
 
 /// The cluster's id, made once beside the authority.

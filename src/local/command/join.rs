@@ -155,6 +155,11 @@ pub async fn remove(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()
     gone(cluster, &host).await?;
     remove_all(&cluster.host_dir(&host))?;
     if host.role == Role::Node {
+        match raftsman_cli::pki::revoke_node(&api, name).await {
+            // Masters of earlier versions have no revocation.
+            Err(failure) if failure.code() != Some(404) => return Err(failure.into()),
+            _ => {}
+        }
         match api.write(Method::DELETE, &format!("/api/v1/nodes/{name}"), "application/json", &json!({})).await {
             Err(failure) if failure.code() != Some(404) => return Err(failure.into()),
             _ => {}

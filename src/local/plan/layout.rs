@@ -427,8 +427,8 @@ impl LocalCluster {
         HostProfile {
             name: host.name.clone(),
             roles: vec![host.role],
-            addresses: [host.address.into(), self.vip().into()]
-                .into_iter()
+            addresses: std::iter::once(host.address.into())
+                .chain((host.role == Role::Master).then(|| self.vip().into()))
                 .chain(self.second(host.address).map(IpAddr::V6))
                 .collect(),
             kubernetes: self.network.kubernetes_ip(),

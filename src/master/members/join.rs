@@ -6,7 +6,6 @@ use crate::members::place::{self, host_of, taken};
 use crate::members::token::{self, Grant, Useless};
 use crate::members::{Changer, Facts};
 use raftsman_api::config::{HostConfig, JoinRequest, Joined, MasterAddress, Role};
-use raftsman_api::format;
 use raftsman_api::status::Status;
 use raftsman_apiserver::write::{Api, Caller, Target};
 use raftsman_pki::{Authority, HostProfile, key_of_request};
@@ -69,7 +68,10 @@ impl Gate {
             domain: self.config.network.domain.clone(),
             extra: Vec::new(),
         };
+        // The name is this host's now: certificates of an earlier host of that name end here.
+        let cutoff = crate::revocations::revoke(&*self.facts.store, asked.role, &asked.name, &key).await?;
         let certificate = authority
+            .issuing_after(cutoff)
             .sign_host(&asked.request, &profile)
             .map_err(|error| Status::bad_request(format!("the request for a certificate: {error}")))?;
         let members = self.facts.store.members().borrow().clone();
@@ -86,9 +88,8 @@ impl Gate {
     fn check(&self, asked: &JoinRequest) -> Result<String, Status> {
         let key = key_of_request(&asked.request)
             .map_err(|error| Status::bad_request(format!("the request for a certificate: {error}")))?;
-        let problems = format::dns_label(&asked.name);
-        if !problems.is_empty() {
-            return Err(Status::bad_request(format!("name {:?}: {}", asked.name, problems.join("; "))));
+        if let Err(rule) = raftsman_pki::validate_host_name(&asked.name) {
+            return Err(Status::bad_request(format!("name {:?}: {rule}", asked.name)));
         }
         if RESERVED.contains(&asked.name.as_str()) {
             return Err(Status::bad_request(format!("name {:?} is every host's; take another", asked.name)));
@@ -132,6 +133,11 @@ impl Gate {
         if grant.again {
             if asked.role == Role::Master && was_removed(view, key, grant.past) {
                 return Err(useless(Useless::Removed));
+            }
+            if crate::revocations::was_revoked(view, asked.role, &asked.name, key) {
+                let message =
+                    "the token was for a host that was revoked since; `raftsman members token create` makes a new one";
+                return Err(Status::new(401, "Unauthorized", message));
             }
             return Ok(grant);
         }

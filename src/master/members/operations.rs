@@ -37,6 +37,9 @@ impl Operations for MemberOperations {
                 let changed = self.0.changer.change(&change).await.map_err(|error| status(&error))?;
                 json!(changed)
             }
+            (&Method::POST, ["revocations"]) => {
+                crate::revocations::handle(&*self.0.facts.store, &operation.body).await?
+            }
             (&Method::GET, ["ca"]) => json!(AuthorityAnswer { certificate: self.0.facts.pems.ca.clone() }),
             (&Method::POST, ["join"]) => {
                 let token = operation.bearer.ok_or_else(|| Status::new(401, "Unauthorized", "a token is needed"))?;

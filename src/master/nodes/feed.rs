@@ -21,7 +21,9 @@ use std::sync::Arc;
 /// The index entry under which pods are found by node.
 pub(crate) const POD_NODE: &str = "pod-node";
 /// Resources that every node gets whole.
-pub(super) const SHARED: [&str; 9] = [
+pub(super) const SHARED: [&str; 11] = [
+    raftsman_pki::REVOCATIONS,
+    raftsman_pki::MEMBER_RECORDS,
     "services",
     "discovery.k8s.io/endpointslices",
     "nodes",
@@ -284,7 +286,7 @@ fn secrets_of(volume: &Object) -> Vec<Key> {
 
 /// The Secrets, ConfigMaps and claims that a pod names.
 fn references(object: &Object) -> BTreeSet<Key> {
-    let pod = object.typed(read::<Pod>).ok();
+    let pod = object.typed(read::<Pod>).ok().filter(|pod| !raftsman_apiserver::auth::is_mirror_pod(pod));
     let spec = || pod.iter().filter_map(|pod| pod.spec.as_ref());
     let volumes = spec().flat_map(|spec| spec.volumes.iter().flatten()).filter(|volume| volume.ephemeral.is_some());
     let own = volumes.map(|volume| (CLAIMS, format!("{}-{}", object.key.name(), volume.name)));

@@ -1,10 +1,11 @@
 //! What other masters ask of the leader.
 
 use crate::nodes::{Ack, LeaderMemory};
-use crate::pki::{Identity, MASTERS};
+use crate::pki::Identity;
 use crate::vip::witness::lists;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use raftsman_api::config::Role;
 use raftsman_apiserver::Clients;
 use raftsman_proto::v1::leader_server::Leader;
 use raftsman_proto::v1::{ClientList, ClientsRequest, HeartbeatsRequest, HeartbeatsResponse};
@@ -31,7 +32,7 @@ impl Leader for LeaderService {
     type ClientsStream = BoxStream<'static, Result<ClientList, Status>>;
 
     async fn heartbeats(&self, request: Request<HeartbeatsRequest>) -> Result<Response<HeartbeatsResponse>, Status> {
-        Identity::of(&request)?.require(MASTERS)?;
+        Identity::of(&request)?.require_current(&self.store.view(), Role::Master)?;
         let ack = self.memory.take(&request.into_inner().nodes, self.store.as_ref()).await;
         Ok(Response::new(match ack {
             Some(Ack { term, valid }) => HeartbeatsResponse { accepted: true, term, valid_ms: millis(valid) },
@@ -40,7 +41,7 @@ impl Leader for LeaderService {
     }
 
     async fn clients(&self, request: Request<ClientsRequest>) -> Result<Response<Self::ClientsStream>, Status> {
-        Identity::of(&request)?.require(MASTERS)?;
+        Identity::of(&request)?.require_current(&self.store.view(), Role::Master)?;
         Ok(Response::new(lists(&self.clients).take_until(self.shutdown.clone().cancelled_owned()).map(Ok).boxed()))
     }
 }

@@ -33,12 +33,16 @@ pub fn pod_status(pod: &Value, uid: &str, reported: &Value) -> Option<Value> {
         all.retain(|one| !RESIZE_CONDITIONS.iter().any(|kind| one["type"] == *kind) || reports(&one["type"]));
     }
     status["conditions"] = all;
-    for kept in ["nominatedNodeName", "resourceClaimStatuses", "qosClass"] {
+    for kept in ["nominatedNodeName", "qosClass"] {
         if status.get(kept).is_none_or(Value::is_null)
             && let Some(value) = old.get(kept)
         {
             status[kept] = value.clone();
         }
+    }
+    // A controller writes these. They decide which ResourceClaims the node is sent.
+    for kept in ["resourceClaimStatuses", "extendedResourceClaimStatus"] {
+        raftsman_api::value::copy(&mut status, old, kept);
     }
     merged["status"] = status;
     Some(merged)

@@ -1,17 +1,15 @@
 //! Mirrors of pods that a node has from its own machine: how the API shows them. Only the node decides whether they run.
 
 use crate::nodes::reports::{Refusal, Reports, answer, pod_target};
-use raftsman_api::value::{At, set};
+use raftsman_api::value::{At, remove, set};
+use raftsman_apiserver::auth::MIRROR_ANNOTATION;
 use raftsman_apiserver::write::{DeleteOptions, WriteOptions};
 use raftsman_proto::v1::{Answer, PodMirror};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 
-/// Annotation of a mirror: which manifest it is of.
-const MIRROR: &str = "kubernetes.io/config.mirror";
-
 fn manifest(pod: &Value) -> Option<&str> {
-    pod.map("metadata.annotations")?.get(MIRROR)?.as_str()
+    pod.map("metadata.annotations")?.get(MIRROR_ANNOTATION)?.as_str()
 }
 
 impl Reports {
@@ -50,12 +48,22 @@ impl Reports {
         if manifest(&pod).is_none() || pod.text("spec.nodeName") != self.node {
             return Err(Refusal::Other(format!("{about}: a node makes mirrors of its own pods only")));
         }
+        let Some(node) = view.get(&Key::new(&Resource::from("nodes"), "", &self.node)) else {
+            return Err(Refusal::Other(format!("{about}: node {} is not registered yet", self.node)));
+        };
         // With its node it goes too.
-        if let Some(node) = view.get(&Key::new(&Resource::from("nodes"), "", &self.node)) {
-            let owner = json!([{
-                "apiVersion": "v1", "kind": "Node", "name": self.node, "uid": node.meta.uid.to_string(), "controller": true,
-            }]);
-            set(&mut pod, "metadata.ownerReferences", owner);
+        let owner = json!([{
+            "apiVersion": "v1", "kind": "Node", "name": self.node, "uid": node.meta.uid.to_string(), "controller": true,
+        }]);
+        set(&mut pod, "metadata.ownerReferences", owner);
+        // The agent runs such a pod anyway, so it must stay visible.
+        if !pod.list("spec.imagePullSecrets").is_empty() {
+            remove(&mut pod, "spec.imagePullSecrets");
+            let message = format!(
+                "static pod {}/{} gets no imagePullSecrets; put the credentials under `registries` in the host's configuration",
+                mirror.namespace, mirror.name
+            );
+            self.warn("PullSecretsIgnored", message);
         }
         self.api.create(&self.caller, &target.named_as(""), pod, &WriteOptions::default()).await?;
         Ok(())

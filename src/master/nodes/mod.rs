@@ -8,7 +8,9 @@ mod lanes;
 mod leader;
 mod merge;
 mod mirrors;
+mod registration;
 mod reports;
+mod revoked;
 mod router;
 mod service;
 mod signs;
@@ -24,3 +26,5 @@ pub use signs::Signs;
 
 #[cfg(test)]
 mod feed_tests;
+#[cfg(test)]
+mod reports_tests;

@@ -1,14 +1,19 @@
 //! Carries out what nodes report, through the one write path.
 
 use crate::nodes::feed::POD_NODE;
-use crate::nodes::merge;
+use crate::nodes::{merge, registration};
+use crate::pki::{Identity, MASTERS};
+use parking_lot::Mutex;
+use raftsman_api::config::Role;
 use raftsman_api::kind::Subresource;
 use raftsman_api::status::Status;
+use raftsman_apiserver::auth::node_uses_volume;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
 use raftsman_controllers::{EventSource, EventType, Note, ObjectRef, Scribe};
-use raftsman_proto::v1::{Answer, EventReport, NodeReport, PodAdmission, PodGone, PodReport};
-use raftsman_state::{Key, Meta, Resource};
+use raftsman_proto::v1::{Answer, EventReport, NodeReport, PodAdmission, PodGone, PodReport, VolumeReport};
+use raftsman_state::{Key, Meta, Resource, View};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Writes on behalf of one node.
@@ -17,14 +22,26 @@ pub struct Reports {
     pub(super) api: Arc<Api>,
     pub(super) caller: Caller,
     pub(super) node: String,
-    scribe: Arc<Scribe>,
+    pub(super) scribe: Arc<Scribe>,
+    /// The certificate of the node's stream.
+    pub(super) identity: Arc<Identity>,
+    /// Reasons of the warnings that this stream has given.
+    pub(super) warned: Arc<Mutex<BTreeSet<&'static str>>>,
 }
 
 impl Reports {
     /// Reports of this node.
     pub fn new(api: Arc<Api>, node: &str, scribe: Arc<Scribe>) -> Self {
         let caller = Caller::system(format!("system:node:{node}"), "kubelet");
-        Self { api, caller, node: node.to_owned(), scribe }
+        Self { api, caller, node: node.to_owned(), scribe, identity: Arc::default(), warned: Arc::default() }
+    }
+
+    /// Sets the stream's certificate. Admission trusts a host that is also a master with more labels.
+    pub(super) fn authenticated_as(mut self, identity: Identity, view: &View) -> Self {
+        if identity.require_current(view, Role::Master).is_ok() {
+            self.caller.user.groups.push(MASTERS.to_owned());
+        }
+        Self { identity: Arc::new(identity), ..self }
     }
 
     /// The node.
@@ -41,6 +58,9 @@ impl Reports {
     async fn pod_status(&self, report: &PodReport) -> Result<(), Refusal> {
         let reported: Value = serde_json::from_slice(&report.status)
             .map_err(|e| Refusal::Other(format!("status of pod {}/{}: {e}", report.namespace, report.name)))?;
+        if !reported.is_object() {
+            return Err(Refusal::Other(format!("status of pod {}/{}: not an object", report.namespace, report.name)));
+        }
         let target = pod_target(&report.namespace, &report.name)?.part(Subresource::Status);
         let mut other = false;
         let modified = self.api.modify(&self.caller, &target, |pod| {
@@ -108,25 +128,43 @@ impl Reports {
             .map_err(|e| Status::bad_request(format!("report of node {}: {e}", self.node)))?;
         let target = target("", "nodes", "", &self.node)?;
         let options = WriteOptions::default();
+        let permitted =
+            |stored: Option<&Value>| registration::permitted(&self.caller.user, &self.node, &reported, stored);
+        let mut rejected = Vec::new();
         let changed = self.api.modify(&self.caller, &target, |node| {
-            let merged = merge::node_metadata(node, &reported);
+            let own;
+            (own, rejected) = permitted(Some(node));
+            let merged = merge::node_metadata(node, &own);
             (merged != *node).then_some(merged)
         });
         match changed.await {
             Err(status) if status.code == 404 => {
-                match self.api.create(&self.caller, &target.named_as(""), reported.clone(), &options).await {
+                let own;
+                (own, rejected) = permitted(None);
+                match self.api.create(&self.caller, &target.named_as(""), own, &options).await {
                     Err(status) if status.reason == "AlreadyExists" => {}
                     result => drop(result?),
                 }
             }
             result => drop(result?),
         }
+        self.warn_of_mistakes(&reported, &rejected);
         let status = target.part(Subresource::Status);
         let changed = self.api.modify(&self.caller, &status, |node| {
             let merged = merge::node_status(node, &reported);
             (merged["status"] != node["status"]).then_some(merged)
         });
         changed.await.map(drop)
+    }
+
+    /// A report about a volume. One that is neither on this node nor used by its pods counts as gone.
+    pub(super) async fn own_volume(&self, report: VolumeReport) -> Answer {
+        let is_own = self.api.store().read().await.map(|view| node_uses_volume(&view, &self.node, &report.name));
+        match is_own {
+            Ok(true) => self.volume(report).await,
+            Ok(false) => answer(report.sequence, Err(Refusal::Gone)),
+            Err(error) => answer(report.sequence, Err(Refusal::Other(error.to_string()))),
+        }
     }
 
     /// An Event, counted if it is a repeated one, and left out if there are too many.

@@ -6,6 +6,7 @@ use crate::nodes::leader::millis;
 use crate::nodes::stream::{self, ACK_WITHIN};
 use crate::nodes::{Ack, Relay, Reports, Router};
 use crate::pki::{Identity, NODES};
+use raftsman_api::config::Role;
 use raftsman_api::status::Status as Refused;
 use raftsman_apiserver::auth::PodToken;
 use raftsman_apiserver::write::Api;
@@ -68,8 +69,11 @@ impl Masters for MastersService {
         };
         self.welcome(&identity, &hello.cluster_id, &hello.node)?;
         let view = self.first_view(&hello).await?;
+        // Again: the local view may have been from before the revocation.
+        identity.require_current(&view, Role::Node)?;
         let (out, answers) = mpsc::channel(64);
-        let reports = Reports::new(self.0.api.clone(), &hello.node, self.0.scribe.clone());
+        let reports =
+            Reports::new(self.0.api.clone(), &hello.node, self.0.scribe.clone()).authenticated_as(identity, &view);
         let feed = Feed::new(&hello.node);
         let feed = if hello.mounts_tokens { feed } else { feed.without_tokens() };
         let feed = if hello.enforces_policies { feed.with_policies() } else { feed };
@@ -146,7 +150,7 @@ impl MastersService {
         if identity.name != format!("system:node:{node}") {
             return Err(Status::permission_denied(format!("{} may not speak for node {node}", identity.name)));
         }
-        Ok(())
+        identity.require_current(&self.0.api.store().view(), Role::Node)
     }
 
     /// A linearizable view that is not older than what the node has seen.

@@ -2,6 +2,7 @@
 
 use crate::nodes::feed::Feed;
 use crate::nodes::lanes::Lanes;
+use crate::nodes::revoked::until_revoked;
 use crate::nodes::{NodeStreams, Reports, Router};
 use raftsman_controllers::panics;
 use raftsman_proto::v1::master_message::Message as Down;
@@ -38,6 +39,7 @@ pub async fn run(
     let serve = async {
         tokio::select! {
             () = streams.shutdown.cancelled() => Status::unavailable("this master is stopping"),
+            status = until_revoked(&**streams.api.store(), &streams.router, &reports.identity) => status,
             status = down(&**streams.api.store(), &streams.router, streams.masters.clone(), feed, &out, view) => status,
             status = up(&streams, &node, inbound, &out, &reports) => status,
         }
@@ -195,7 +197,7 @@ async fn carry_out(reports: &Reports, message: Up) -> Option<Answer> {
         Up::Gone(report) => Some(reports.gone(report).await),
         Up::Admission(admission) => Some(reports.admit(admission).await),
         Up::Mirror(mirror) => Some(reports.mirror(mirror).await),
-        Up::Volume(report) => Some(reports.volume(report).await),
+        Up::Volume(report) => Some(reports.own_volume(report).await),
         Up::Drivers(report) => Some(reports.drivers(report).await),
         Up::DeviceDrivers(report) => Some(reports.device_drivers(report).await),
         Up::Event(report) => {

@@ -4,12 +4,17 @@ use super::{AgentService, LayersService, StoreService};
 use crate::error::AgentError;
 use crate::stream::Identity;
 use crate::witness::WitnessService;
+use crate::world::World;
+use parking_lot::RwLock;
+use raftsman_api::config::Role;
+use raftsman_pki::HostIdentity;
 use raftsman_proto::v1::agent_server::AgentServer;
 use raftsman_proto::v1::image_store_server::ImageStoreServer;
 use raftsman_proto::v1::layers_server::LayersServer;
 use raftsman_proto::v1::witness_server::WitnessServer;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -41,26 +46,39 @@ pub struct Services {
 /// Who connects and does not finish the handshake is let go after this.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 
-/// Whether this certificate (DER) is of one of these organisations.
-fn is_of(der: &[u8], organizations: &[&str]) -> bool {
-    let Ok((_, certificate)) = X509Certificate::from_der(der) else {
-        return false;
-    };
-    let mut own = certificate.subject().iter_organization().filter_map(|organization| organization.as_str().ok());
-    own.any(|organization| organizations.contains(&organization))
+/// Checks that a certificate (DER) is of one of these organisations, and that its host has not lost that role.
+fn check(der: &[u8], organizations: &[&str], world: &RwLock<World>, who: &str) -> Result<(), String> {
+    let mut why = format!("only {who} may use this service of a node");
+    let Ok((_, certificate)) = X509Certificate::from_der(der) else { return Err(why) };
+    let host = HostIdentity::from_der(der).unwrap_or_default();
+    let own = certificate.subject().iter_organization().filter_map(|organization| organization.as_str().ok());
+    for organization in own.filter(|organization| organizations.contains(organization)) {
+        let role = match organization {
+            MASTERS => Role::Master,
+            NODES => Role::Node,
+            _ => return Ok(()),
+        };
+        match world.read().revocations.check(&host, role) {
+            Ok(()) => return Ok(()),
+            Err(rejection) => why = rejection.to_string(),
+        }
+    }
+    Err(why)
 }
 
 /// Lets in masters, and whoever else is of this organisation.
-fn only(other: Option<&'static str>, who: &'static str) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone {
+fn interceptor(
+    world: Arc<RwLock<World>>,
+    other: Option<&'static str>,
+    who: &'static str,
+) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone {
     let organizations: Vec<&str> = [MASTERS].into_iter().chain(other).collect();
     move |request| {
         let certificates = request.peer_certs();
         let own = certificates.as_ref().and_then(|certificates| certificates.first());
-        match own {
-            Some(certificate) if is_of(certificate, &organizations) => Ok(request),
-            Some(_) => Err(Status::permission_denied(format!("only {who} may use this service of a node"))),
-            None => Err(Status::unauthenticated("a client certificate is needed")),
-        }
+        let own = own.ok_or_else(|| Status::unauthenticated("a client certificate is needed"))?;
+        check(own, &organizations, &world, who).map_err(Status::permission_denied)?;
+        Ok(request)
     }
 }
 
@@ -82,6 +100,8 @@ pub async fn serve(
     let mut server = Server::builder().tcp_nodelay(true).tls_config(tls).map_err(|error| failed(error.to_string()))?;
     let listener = TcpListener::bind(address).await.map_err(|error| failed(error.to_string()))?;
     raftsman_runtime::resend_soon(listener.as_fd());
+    let world = Arc::clone(&services.agent.world);
+    let only = |other, who| interceptor(Arc::clone(&world), other, who);
     let administrators = only(Some(ADMINISTRATORS), "masters and administrators");
     let router = server
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
@@ -106,12 +126,15 @@ mod tests {
     use raftsman_proto::v1::agent_client::AgentClient;
     use raftsman_proto::v1::layers_client::LayersClient;
     use raftsman_proto::v1::{ListImagesRequest, MeetRequest};
-    use std::sync::Arc;
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpStream;
 
     /// Serves on loopback; gives the address.
     async fn serving(pki: &TestPki) -> SocketAddr {
+        serving_with(pki, Arc::default()).await
+    }
+
+    async fn serving_with(pki: &TestPki, world: Arc<RwLock<World>>) -> SocketAddr {
         let images: Arc<dyn raftsman_runtime::border::Images> = Arc::new(FakeImages);
         let services = Services {
             agent: AgentService {
@@ -119,7 +142,7 @@ mod tests {
                 images: Arc::clone(&images),
                 network: Arc::new(FakeNetwork::default()),
                 past: Arc::default(),
-                world: Arc::default(),
+                world,
             },
             store: StoreService { images: Arc::clone(&images) },
             layers: LayersService { images, meeting: Arc::default() },
@@ -146,6 +169,23 @@ mod tests {
         let mut rest = [0];
         let read = tokio::time::timeout(Duration::from_secs(60), silent.read(&mut rest)).await;
         assert_eq!(read.unwrap().unwrap_or(0), 0);
+    }
+
+    #[tokio::test]
+    async fn removed_hosts_are_refused_on_open_connections() {
+        let (pki, world) = (TestPki::new(), Arc::<RwLock<World>>::default());
+        let address = serving_with(&pki, Arc::clone(&world)).await.to_string();
+        for (organization, table, key, record) in [
+            (MASTERS, raftsman_pki::MEMBER_RECORDS, "2", r#"{"name": "host", "wants": "gone"}"#),
+            (NODES, raftsman_pki::REVOCATIONS, "node.host", r#"{"issuedUntil": 1700000000000}"#),
+        ] {
+            let channel = reach(&identity(&pki, organization).channel(&address).unwrap()).await.unwrap();
+            let mut client = LayersClient::new(channel);
+            let request = MeetRequest { digest: "sha256:a".to_owned(), node: "n1".to_owned() };
+            client.meet(request.clone()).await.unwrap();
+            world.write().put(table, &(String::new(), key.to_owned()), record.as_bytes()).unwrap();
+            assert_eq!(client.meet(request).await.unwrap_err().code(), tonic::Code::PermissionDenied, "{organization}");
+        }
     }
 
     #[tokio::test]

@@ -145,6 +145,10 @@ impl Client {
         };
         let channel = match channel {
             Ok(channel) => channel,
+            Err(error) if error.to_lowercase().contains("certificate") => {
+                tracing::warn!(master, error, "TLS handshake with a master failed");
+                return;
+            }
             Err(error) => {
                 tracing::debug!(master, error, "cannot reach master");
                 return;
@@ -188,7 +192,7 @@ async fn connect(to: Uri) -> std::io::Result<TokioIo<TcpStream>> {
 }
 
 /// An error with its causes.
-fn chain(error: &dyn std::error::Error) -> String {
+pub(super) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {

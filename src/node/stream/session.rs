@@ -139,5 +139,7 @@ pub async fn session(speaker: &Speaker<'_>, channel: Channel, desired: &mut Desi
 }
 
 fn text(status: &tonic::Status) -> String {
-    format!("{}: {}", status.code(), status.message())
+    // A certificate that the master rejects shows only in the cause of a "transport error".
+    let cause = std::error::Error::source(status).map(|cause| format!(" ({})", super::client::chain(cause)));
+    format!("{}: {}{}", status.code(), status.message(), cause.unwrap_or_default())
 }

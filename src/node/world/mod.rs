@@ -25,6 +25,7 @@ use raftsman_api::devices::CLAIMS as DEVICE_CLAIMS;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation, SILENT};
 use raftsman_api::volumes::SCRUBBED_BY;
+use raftsman_pki::{MEMBER_RECORDS, REVOCATIONS, RevocationList};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -61,6 +62,8 @@ pub struct World {
     isolations: Isolations,
     /// How nodes reach each other's pods.
     backend: Backend,
+    /// Hosts whose certificates no longer count.
+    pub revocations: RevocationList,
 }
 
 /// Nodes by the addresses of load balancers that they carry.
@@ -173,6 +176,10 @@ impl World {
                 self.nodes.insert(key.1.clone(), decode(json)?);
                 vec![Change::Node(key.1)]
             }
+            REVOCATIONS | MEMBER_RECORDS => {
+                self.revocations.put(resource, &key.1, json);
+                Vec::new()
+            }
             SILENT => self.silent.insert(key.1).then_some(Change::Silence).into_iter().collect(),
             RESERVATIONS => {
                 let Ok(address) = key.1.parse() else { return Ok(Vec::new()) };
@@ -240,6 +247,10 @@ impl World {
                 claim.map(Change::Claim).into_iter().collect()
             }
             "discovery.k8s.io/endpointslices" => self.remove_slice(name),
+            REVOCATIONS | MEMBER_RECORDS => {
+                self.revocations.delete(resource, &name.1);
+                Vec::new()
+            }
             SILENT => self.silent.remove(&name.1).then_some(Change::Silence).into_iter().collect(),
             RESERVATIONS => {
                 let address = name.1.parse().ok().filter(|address| self.carriers.remove(address).is_some());

@@ -1,0 +1,22 @@
+//! The check of a host's own address and certificate when `raftsman serve` starts.
+
+use raftsman_api::config::HostConfig;
+use std::net::UdpSocket;
+
+/// Logs what will keep other hosts from trusting or reaching this one.
+///
+/// It does not stop the host: a node with a bad certificate must still run the pods that it has.
+pub fn check_host(config: &HostConfig) {
+    if let Err(error) = UdpSocket::bind((config.address, 0)) {
+        tracing::error!(
+            address = %config.address, %error,
+            "no interface of this host has the configured `address`; correct it, then run `raftsman pki issue`"
+        );
+    }
+    let (path, key) = (config.pki.dir.join("host.crt"), config.pki.dir.join("host.key"));
+    // Master and agent report unreadable files themselves.
+    let (Ok(certificate), Ok(key)) = (std::fs::read_to_string(&path), std::fs::read_to_string(key)) else { return };
+    for problem in raftsman_pki::diagnose(config, &certificate, &key, jiff::Timestamp::now().as_second()) {
+        tracing::warn!(file = %path.display(), "{problem} (`raftsman pki issue` makes a new certificate)");
+    }
+}

@@ -1,0 +1,65 @@
+//! Reduces a node's report of itself to what it may set, and tells its administrator what was left out.
+//!
+//! Admission would refuse the whole report for one label, and the node's status with it.
+
+use crate::nodes::Reports;
+use raftsman_api::meta;
+use raftsman_api::value::{At, copy};
+use raftsman_apiserver::admission::node_may_set_label;
+use raftsman_apiserver::auth::UserInfo;
+use raftsman_controllers::{EventSource, EventType, Note, ObjectRef};
+use raftsman_state::{Key, Resource};
+use serde_json::{Value, json};
+use std::net::IpAddr;
+
+/// The reported Node with only the fields and labels that `user` may write, and the keys of the labels that it may not.
+/// `stored` is the Node as it exists; `None` at registration.
+pub(super) fn permitted(user: &UserInfo, name: &str, reported: &Value, stored: Option<&Value>) -> (Value, Vec<String>) {
+    let mut node = json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": name } });
+    for field in ["metadata.annotations", "spec.taints", "status"] {
+        copy(&mut node, reported, field);
+    }
+    let mut rejected = Vec::new();
+    for (key, value) in meta::labels(reported) {
+        let is_unchanged = stored.is_some_and(|stored| meta::label(stored, key) == Some(value));
+        if is_unchanged || node_may_set_label(user, key, stored.is_none()) {
+            node["metadata"]["labels"][key] = value.into();
+        } else {
+            rejected.push(key.to_owned());
+        }
+    }
+    (node, rejected)
+}
+
+impl Reports {
+    /// Warns of labels that were left out, and of an address that masters cannot verify.
+    pub(super) fn warn_of_mistakes(&self, reported: &Value, rejected: &[String]) {
+        if !rejected.is_empty() {
+            let labels = rejected.join(", ");
+            self.warn("LabelsRejected", format!("a node may not set {labels} on itself; use `kubectl label node`"));
+        }
+        let internal = reported.list("status.addresses").iter().find(|address| address.text("type") == "InternalIP");
+        let address = internal.and_then(|address| address.text("address").parse::<IpAddr>().ok());
+        let named = &self.identity.certificate.addresses;
+        if let Some(address) = address.filter(|address| !named.contains(address)) {
+            let message = format!(
+                "the node's certificate does not name its address {address}, so logs, exec and port-forward fail; \
+                 `raftsman pki issue` makes a new one"
+            );
+            self.warn("CertificateMismatch", message);
+        }
+    }
+
+    /// Logs a warning and records it as an Event of the Node, once per stream and reason.
+    pub(super) fn warn(&self, reason: &'static str, message: String) {
+        if !self.warned.lock().insert(reason) {
+            return;
+        }
+        tracing::warn!(node = self.node, "{message}");
+        let key = Key::new(&Resource::from("nodes"), "", &self.node);
+        let uid = self.api.store().view().get(&key).map(|node| node.meta.uid.clone()).unwrap_or_default();
+        let regarding = ObjectRef { key, api_version: "v1", kind: "Node", uid };
+        let note = Note { regarding, kind: EventType::Warning, reason: reason.into(), message };
+        self.scribe.tell(&note, EventSource { component: "kubelet", host: Some(&self.node) });
+    }
+}

@@ -1,0 +1,50 @@
+//! Ends a node's open stream when its certificate is revoked.
+
+use crate::nodes::Router;
+use crate::pki::Identity;
+use raftsman_api::config::Role;
+use raftsman_store::border::Store;
+use std::sync::Arc;
+use tonic::Status;
+
+/// Completes once the certificate no longer grants the node role.
+pub(super) async fn until_revoked(store: &dyn Store, router: &Arc<Router>, identity: &Identity) -> Status {
+    // A route without a node wakes only for the tables that all nodes get, revocations among them.
+    let route = router.join("", store.view().revision());
+    loop {
+        if let Err(status) = identity.require_current(&store.view(), Role::Node) {
+            return status;
+        }
+        route.news().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::revocations::revoke;
+    use raftsman_pki::HostIdentity;
+    use raftsman_store::memory::MemoryStore;
+    use std::pin::pin;
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn an_open_stream_ends_with_its_own_nodes_revocation() {
+        let (store, router) = (MemoryStore::default(), Arc::new(Router::default()));
+        let certificate = HostIdentity::from_subject("system:node:n1", &["system:nodes"], 1).unwrap();
+        let identity = Identity { certificate, ..Identity::default() };
+        let mut ended = pin!(until_revoked(&store, &router, &identity));
+        revoke(&store, Role::Node, "n2", "").await.unwrap();
+        assert!(futures::poll!(&mut ended).is_pending());
+        revoke(&store, Role::Node, "n1", "").await.unwrap();
+        let routed = async {
+            tokio::select! {
+                status = ended => status,
+                () = router.follow(&store) => Status::unavailable("the store has ended"),
+            }
+        };
+        let status = tokio::time::timeout(Duration::from_secs(60), routed).await.unwrap();
+        assert_eq!(status.code(), tonic::Code::PermissionDenied);
+    }
+}

@@ -1,0 +1,104 @@
+//! Writes certificate revocations; [`raftsman_pki::RevocationList`] says what they mean.
+
+use raftsman_api::config::Role;
+use raftsman_api::format;
+use raftsman_api::status::Status;
+use raftsman_pki::{REVOCATIONS, Revocation};
+use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
+use raftsman_store::border::{Store, StoreError};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RevocationRequest {
+    node: String,
+}
+
+/// Handles `POST /raftsman/v1/revocations`.
+///
+/// # Errors
+/// 400 for the body, 503 without a quorum.
+pub async fn handle(store: &dyn Store, body: &[u8]) -> Result<Value, Status> {
+    let RevocationRequest { node } =
+        serde_json::from_slice(body).map_err(|error| Status::bad_request(format!("revocation request: {error}")))?;
+    if let Some(problem) = format::dns_subdomain(&node).first() {
+        return Err(Status::bad_request(format!("node name {node:?}: {problem}")));
+    }
+    let issued_until = revoke(store, Role::Node, &node, "").await?;
+    tracing::info!(node, "revoked the node's certificates");
+    let registered = store.view().get(&Key::new(&Resource::from("nodes"), "", &node)).is_some();
+    Ok(json!({ "node": node, "issuedUntil": issued_until, "registered": registered }))
+}
+
+fn store_key(role: Role, host: &str) -> Key {
+    Key::new(&Resource::from(REVOCATIONS), "", &Revocation::key(role, host))
+}
+
+/// Whether the host that joined with this key hash was revoked or superseded since.
+pub fn was_revoked(view: &View, role: Role, host: &str, key_hash: &str) -> bool {
+    let stored = view.get(&store_key(role, host));
+    let revocation = stored.and_then(|stored| serde_json::from_slice::<Revocation>(&stored.json).ok());
+    revocation.is_some_and(|revocation| revocation.predecessor == key_hash && revocation.successor != key_hash)
+}
+
+/// Revokes the certificates issued so far to a host in one role, and returns the cutoff in Unix milliseconds.
+///
+/// `successor` is the key hash of a host that joins under the name. Its repeated request keeps the first cutoff.
+///
+/// # Errors
+/// 503 without a quorum.
+pub async fn revoke(store: &dyn Store, role: Role, host: &str, successor: &str) -> Result<i64, Status> {
+    let unavailable = |error: StoreError| Status::unavailable(error.to_string());
+    let key = store_key(role, host);
+    loop {
+        let stored = store.read().await.map_err(unavailable)?.get(&key).cloned();
+        let previous = stored.as_ref().and_then(|stored| serde_json::from_slice::<Revocation>(&stored.json).ok());
+        let previous = previous.unwrap_or_default();
+        if !successor.is_empty() && previous.successor == successor {
+            return Ok(previous.issued_until);
+        }
+        // The previous successor's certificate is dated after the previous cutoff, whatever this master's clock says.
+        let issued_until = jiff::Timestamp::now().as_millisecond().max(previous.issued_until.saturating_add(1));
+        let predecessor = if previous.successor.is_empty() { previous.predecessor } else { previous.successor };
+        let revocation = Revocation { issued_until, successor: successor.to_owned(), predecessor };
+        let body = Body::plain(json!(revocation).to_string());
+        let unchanged = match stored {
+            Some(stored) => Compare::Revision(key.clone(), stored.revision),
+            None => Compare::Absent(key.clone()),
+        };
+        let put = Op::Put { key: key.clone(), meta: Arc::new(Meta::default()), body };
+        let txn = Txn { compares: vec![unchanged], ops: vec![put], origin: None };
+        if let Outcome::Committed(_) = store.propose(txn).await.map_err(unavailable)? {
+            return Ok(issued_until);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use raftsman_apiserver::auth::check_host;
+    use raftsman_pki::HostIdentity;
+    use raftsman_store::memory::MemoryStore;
+
+    #[tokio::test]
+    async fn a_host_that_joins_supersedes_its_predecessor_until_it_is_revoked_itself() {
+        let store = MemoryStore::default();
+        let is_accepted = |issued_at| {
+            let host = HostIdentity::from_subject("system:node:n1", &["system:nodes"], issued_at).unwrap();
+            check_host(&store.view(), &host, Role::Node).is_ok()
+        };
+        assert!(is_accepted(1));
+        let cutoff = revoke(&store, Role::Node, "n1", "key").await.unwrap();
+        assert_eq!(revoke(&store, Role::Node, "n1", "key").await.unwrap(), cutoff, "a repeated join");
+        assert!(!is_accepted(1) && is_accepted(cutoff + 1));
+        assert_eq!(handle(&store, br#"{"node": "n1"}"#).await.unwrap()["registered"], false);
+        assert!(!is_accepted(cutoff + 1) && was_revoked(&store.view(), Role::Node, "n1", "key"));
+        revoke(&store, Role::Node, "n1", "key").await.unwrap();
+        assert!(!was_revoked(&store.view(), Role::Node, "n1", "key"), "it joined again with a new token");
+        assert_eq!(handle(&store, br#"{"node": "../x"}"#).await.unwrap_err().code, 400);
+    }
+}
