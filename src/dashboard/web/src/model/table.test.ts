@@ -28,6 +28,6 @@ test('rows come in the order of people, filtered by all words', () => {
 
 test('nothing for programs is kept, and columns are as wide as they need', () => {
   expect(rows[0]!.meta.managedFields).toBeUndefined();
-  expect(widths(columns, rows)).toEqual([6, 6, 5]);
+  expect(widths(columns, rows)).toEqual([6, 6, 11]);
   expect(widths(columns, rowsOf({ rows: [row('x'.repeat(99), '1/1', '')] }))[0]).toBe(46);
 });

@@ -69,11 +69,14 @@ export function arrange(rows: Iterable<Row>, columns: Column[], filter: string, 
 
 const LEAST = 5;
 const MOST = 46;
+/** The page formats ages itself, as in "59 min 59 s"; the server's cell is shorter. */
+const AGE_WIDTH = 11;
 
 /** How wide columns are, in characters: by what is in them now, within reason. */
 export function widths(columns: Column[], rows: Row[]): number[] {
   const sample = rows.slice(0, 200);
   return columns.map((column, at) => {
+    if (column.name === 'Age') return AGE_WIDTH;
     const cells = sample.map((row) => String(row.cells[at] ?? '').length);
     return Math.min(MOST, Math.max(LEAST, column.name.length + 1, ...cells));
   });
