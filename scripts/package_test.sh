@@ -18,6 +18,7 @@ whole() {
   done
   grep -q "^ExecStart=$2/bin/raftsman serve " "$1$3/raftsman.service" || fail "the unit starts another program"
   [ "$("$1$2/bin/raftsman" --version)" = "$("$program" --version)" ] || fail "the program is not the one that was packed"
+  [[ $(readelf --section-headers --wide "$1$2/bin/raftsman") == *.symtab* ]] || fail "the binary has no symbol table"
 }
 
 # bare ROOT DATA: nothing but the data is left.
