@@ -1,4 +1,4 @@
-# Every kind of fault once, one after the other: scripts/chaos.sh --replay chaos-tests/every-fault.yaml
+# Every kind of fault once (but those of disasters.yaml), one after the other: scripts/chaos.sh --replay chaos-tests/every-fault.yaml
 scenario: every-fault
 seconds: 262
 steps:

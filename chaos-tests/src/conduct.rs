@@ -39,11 +39,12 @@ pub async fn conduct(
     let api = Api::open(&lab.cluster).await?;
     let mut context = Context::new(api, lab.cluster.clone(), diary.clone(), schedule.seed.unwrap_or(0))?;
     namespace(&lab.cluster)?;
-    let workloads = all(&diary);
+    let workloads = all(&diary, schedule.loses_writes());
     for workload in &workloads {
         workload.prepare(&context).await.with_context(|| format!("prepare {}", workload.name()))?;
     }
     context.record.lock().masters = context.api.names().len();
+    context.record.lock().loses_writes = schedule.loses_writes();
     context.begin()?;
     say("the workloads work");
     let mut running = [Vec::new(), Vec::new()];

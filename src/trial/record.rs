@@ -155,6 +155,8 @@ impl Touch {
 pub struct Span {
     /// The fault's word.
     pub kind: String,
+    /// The name that the user gave for it (`--fault`), where that is not `kind`.
+    pub alias: Option<String>,
     /// In words, with the hosts that were hit.
     pub what: String,
     /// It hit the leader of that moment.
@@ -180,6 +182,11 @@ pub struct Span {
 }
 
 impl Span {
+    /// The fault's name in reports.
+    pub fn name(&self) -> &str {
+        self.alias.as_deref().unwrap_or(&self.kind)
+    }
+
     /// When its hosts were at work again; never, if it was not healed.
     pub fn over(&self) -> Duration {
         self.until.map_or(Duration::MAX, |until| self.ready.map_or(until, |ready| ready.max(until)))
@@ -355,6 +362,21 @@ pub struct Service {
     pub last: String,
 }
 
+/// A file that a pod wrote into a volume of its own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Marker {
+    /// The name of the file, the claim and the pod.
+    pub name: String,
+    /// The node on whose disk it was seen.
+    pub node: String,
+    /// When its claim was requested.
+    pub created: Duration,
+    /// The deletion of its claim was requested.
+    pub released: bool,
+    /// It was on the node's disk at the end of the run.
+    pub present: bool,
+}
+
 /// All of it.
 #[derive(Debug, Clone, Default)]
 pub struct Record {
@@ -386,6 +408,10 @@ pub struct Record {
     pub followed: Vec<Followed>,
     /// Of those names, which a volume of a node's own holds there.
     pub tied: BTreeSet<String>,
+    /// Markers in volumes.
+    pub markers: Vec<Marker>,
+    /// See [`crate::schedule::Schedule::loses_writes`].
+    pub loses_writes: bool,
     /// Identities must have moved by the end.
     pub must_move: bool,
     /// Losses after which times must have been measured.

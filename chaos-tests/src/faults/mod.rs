@@ -5,6 +5,7 @@ mod clock;
 mod container;
 mod cpu;
 mod delay;
+mod disaster;
 mod disk;
 mod host;
 mod link;
@@ -12,6 +13,7 @@ mod members;
 mod partition;
 mod power;
 mod process;
+mod quorum;
 mod relay;
 mod rolling;
 
@@ -20,6 +22,7 @@ use crate::record::Touch;
 use crate::schedule::{Spec, Who};
 use anyhow::Result;
 use container::{PodFault, Target};
+use disaster::{Disaster, Procedure};
 use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -133,6 +136,10 @@ pub fn build(spec: &Spec, number: usize, named: &dyn Fn(&Who) -> Result<String>)
         Spec::AddMaster => Box::new(members::Added::master()),
         Spec::AddNode => Box::new(members::Added::node()),
         Spec::ReplaceMaster { who } => Box::new(members::Replaced::new(named(who)?)),
+        Spec::QuorumLoss { who } => Box::new(quorum::QuorumLoss { masters: all(who)? }),
+        Spec::Restore => Box::new(Disaster::new(Procedure::Restore)),
+        Spec::Recover { who } => Box::new(Disaster::new(Procedure::Recover(named(who)?))),
+        Spec::RollBackDisks => Box::new(Disaster::new(Procedure::RollBackDisks)),
         // Who deletes a pod without grace gives up what these runs judge: that no identity runs twice.
         Spec::DeletePod { .. } => anyhow::bail!("delete-pod is for `raftsman chaos run`"),
     })

@@ -140,6 +140,14 @@ fn cook(recipe: Recipe, rng: &mut StdRng, at: u64, hold: u64) -> Vec<Step> {
         Recipe::AddMaster => one(Spec::AddMaster),
         Recipe::ReplaceMaster => vec![Step { at_ms: at, for_ms: 30_000, fault: Spec::ReplaceMaster { who: master } }],
         Recipe::AddNode => one(Spec::AddNode),
+        Recipe::QuorumLoss => {
+            let spared = rng.random_bool(0.7).then_some(master);
+            let who = MASTERS.iter().map(|host| Who::of(host)).filter(|host| Some(host) != spared.as_ref());
+            one(Spec::QuorumLoss { who: who.collect() })
+        }
+        Recipe::Restore => one(Spec::Restore),
+        Recipe::Recover => one(Spec::Recover { who: master }),
+        Recipe::RollBackDisks => one(Spec::RollBackDisks),
     }
 }
 

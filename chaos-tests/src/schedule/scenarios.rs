@@ -80,6 +80,11 @@ pub enum Recipe {
     AddMaster,
     ReplaceMaster,
     AddNode,
+    /// Two masters, or all three, are down for longer than a node's fencing deadline.
+    QuorumLoss,
+    Restore,
+    Recover,
+    RollBackDisks,
 }
 
 /// A named mixture.
@@ -208,8 +213,21 @@ pub fn scenarios() -> &'static [Scenario] {
             lanes: &[Lane { recipes: &[(1, AllMastersKilled)], gap: (18, 26), hold: (6, 14) }],
         },
         Scenario {
+            name: "quorum",
+            about: "quorum lost for longer than the fencing deadline: no pod stops",
+            lanes: &[Lane { recipes: &[(1, QuorumLoss)], gap: (12, 20), hold: (40, 60) }],
+        },
+        Scenario {
+            name: "disasters",
+            about: "restore, recover and rolled-back disks, while nodes are away: no volume is lost",
+            lanes: &[
+                Lane { recipes: &[(2, Restore), (1, Recover), (1, RollBackDisks)], gap: (25, 35), hold: (10, 20) },
+                Lane { recipes: &[(1, LoseNode), (2, KillAgent), (1, UnplugNode)], gap: (20, 40), hold: (5, 25) },
+            ],
+        },
+        Scenario {
             name: "mixed",
-            about: "masters, nodes, links, disks, power, clocks and membership, all at the same time",
+            about: "masters, quorum, nodes, links, disks, power, clocks and membership, all at the same time",
             lanes: &[
                 Lane { recipes: MASTERS, gap: (10, 22), hold: (4, 9) },
                 Lane { recipes: NODES, gap: (12, 26), hold: (10, 30) },
@@ -219,6 +237,7 @@ pub fn scenarios() -> &'static [Scenario] {
                 Lane { recipes: POWER, gap: (50, 90), hold: (3, 7) },
                 Lane { recipes: CLOCKS, gap: (40, 70), hold: (8, 16) },
                 Lane { recipes: MEMBERS, gap: (40, 80), hold: (8, 16) },
+                Lane { recipes: &[(1, QuorumLoss)], gap: (240, 420), hold: (40, 60) },
             ],
         },
         Scenario {

@@ -44,15 +44,17 @@ fn every_kind_of_fault_happens_in_some_scenario() {
             kinds.extend(generate(scenario, seed, 900).steps.iter().map(|step| step.fault.kind()));
         }
     }
-    assert_eq!(kinds.len(), 35, "{kinds:?}");
+    assert_eq!(kinds.len(), 39, "{kinds:?}");
     assert!(!kinds.contains(""));
 }
 
 #[test]
-fn the_written_schedule_has_every_kind() {
+fn the_written_schedules_have_every_kind() {
     let written: Schedule = serde_yaml::from_str(include_str!("../../every-fault.yaml")).unwrap();
-    let kinds: BTreeSet<String> = written.steps.iter().map(|step| step.fault.kind()).collect();
-    assert_eq!(kinds.len(), 35, "{kinds:?}");
+    let disasters: Schedule = serde_yaml::from_str(include_str!("../../disasters.yaml")).unwrap();
+    let kinds: BTreeSet<String> = written.steps.iter().chain(&disasters.steps).map(|step| step.fault.kind()).collect();
+    assert_eq!(kinds.len(), 39, "{kinds:?}");
+    assert!(disasters.loses_writes() && !written.loses_writes());
     assert!(written.breaks_disks() && written.moves_clocks());
     assert!(written.steps.iter().all(|step| step.at_ms + step.for_ms <= written.seconds * 1000));
 }

@@ -15,6 +15,13 @@ impl Verdict for Completeness {
         if let Some(broken) = record.broken.first() {
             return Err(broken.clone());
         }
+        if record.loses_writes {
+            // The workloads that check the API's history did not run.
+            return match record.diaries.len() {
+                0 => Err("nothing was seen of the StatefulSet".to_owned()),
+                members => Ok(format!("{members} StatefulSet members, {} requests", record.requests.len())),
+            };
+        }
         let good = |stream| record.requests.iter().filter(|r| r.stream == stream && r.error.is_none()).count();
         if let Some(silent) = Stream::ALL.into_iter().find(|stream| good(*stream) == 0) {
             return Err(format!("not one success among {}", silent.name()));

@@ -12,8 +12,10 @@ mod guarded;
 mod identities;
 mod jobs;
 mod kept;
+mod markers;
 mod minutes;
 mod once;
+mod quorum;
 mod ranks;
 mod recovery;
 mod service;
@@ -39,19 +41,26 @@ pub trait Verdict: Sync {
 
 /// All of them, judged.
 pub fn judge(record: &Record) -> Vec<Judged> {
-    let mut all = shared::judge(record);
-    let own: [&dyn Verdict; 23] = [
+    // These hold even if the masters are made to lose acknowledged writes.
+    let always: [&dyn Verdict; 9] = [
+        &identities::Identities,
+        &kept::Kept,
+        &markers::Markers,
+        &quorum::RunsWithoutQuorum,
+        &daemons::Daemons,
+        &guarded::Guarded,
+        &service::FullService,
+        &completeness::Completeness,
+        &faults::Faults,
+    ];
+    let with_history: [&dyn Verdict; 16] = [
         &watched::Watched,
         &followed::OnAndOn,
-        &identities::Identities,
         &given_away::GivenAway,
-        &kept::Kept,
         &jobs::Jobs,
         &minutes::Minutes,
-        &daemons::Daemons,
         &deployment::Deployment,
         &undisturbed::Undisturbed,
-        &guarded::Guarded,
         &excused::Excused,
         &gaps::Answered,
         &gaps::Slow,
@@ -61,11 +70,14 @@ pub fn judge(record: &Record) -> Vec<Judged> {
         &once::Once,
         &once::Connections,
         &recovery::Replaced,
-        &service::FullService,
-        &completeness::Completeness,
-        &faults::Faults,
     ];
-    all.extend(own.iter().map(|one| Judged { name: one.name().to_owned(), outcome: one.check(record) }));
+    let check = |verdict: &dyn Verdict| Judged { name: verdict.name().to_owned(), outcome: verdict.check(record) };
+    let mut all = Vec::new();
+    if !record.loses_writes {
+        all.extend(shared::judge(record));
+        all.extend(with_history.map(check));
+    }
+    all.extend(always.map(check));
     all
 }
 

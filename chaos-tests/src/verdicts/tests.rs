@@ -8,6 +8,7 @@ use crate::record::*;
 use std::time::Duration;
 
 mod alone;
+mod data_plane;
 
 fn s(seconds: f64) -> Duration {
     Duration::from_secs_f64(seconds)
@@ -141,6 +142,7 @@ fn good() -> Record {
         jobs: vec![job(), plain_job()],
         minutes: vec![Minute { at: s(2.0), has_job: true }],
         daemons: [("n1".to_owned(), 1)].into(),
+        markers: vec![data_plane::marker(false, true)],
         tied: ["owner-0".to_owned()].into(),
         pods: vec![
             pod(0.0, "a", true),

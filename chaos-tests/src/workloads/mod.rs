@@ -9,6 +9,7 @@ mod follow;
 mod http;
 mod jobs;
 mod leaders;
+mod markers;
 pub(crate) mod outside;
 mod person;
 mod pods;
@@ -62,28 +63,38 @@ pub trait Workload: Send + Sync {
     async fn finish(&self, c: &Context) -> Result<()>;
 }
 
-/// All workloads.
-pub fn all(diary: &Diary) -> Vec<Arc<dyn Workload>> {
-    vec![
-        Arc::new(leaders::Leaders),
-        Arc::new(registers::Registers::default()),
-        Arc::new(watchers::Watchers),
-        Arc::new(pods::Pods),
-        Arc::new(http::Http),
+/// The workloads of a run. One in which the masters lose writes on purpose has none that checks the API's history.
+pub fn all(diary: &Diary, loses_writes: bool) -> Vec<Arc<dyn Workload>> {
+    let mut all: Vec<Arc<dyn Workload>> = vec![Arc::new(leaders::Leaders)];
+    if !loses_writes {
+        all.extend([
+            Arc::new(registers::Registers::default()) as Arc<dyn Workload>,
+            Arc::new(watchers::Watchers),
+            Arc::new(pods::Pods),
+        ]);
+    }
+    all.extend([
+        Arc::new(http::Http) as Arc<dyn Workload>,
         Arc::new(policy::Policy),
         Arc::new(outside::Outside),
-        Arc::new(deployment::Deployment),
         Arc::new(stateful_set::StatefulSet::members(diary)),
         Arc::new(stateful_set::StatefulSet::owners(diary)),
-        Arc::new(jobs::Jobs(diary.clone())),
-        Arc::new(cron_job::CronJob::new(diary)),
         Arc::new(daemon_set::DaemonSet),
         Arc::new(vip::Vip),
-        Arc::new(person::KUBECTL),
-        Arc::new(person::CLI),
-        Arc::new(follow::Follow),
-        Arc::new(beats::Beats),
-    ]
+        Arc::new(markers::Markers),
+    ]);
+    if !loses_writes {
+        all.extend([
+            Arc::new(deployment::Deployment) as Arc<dyn Workload>,
+            Arc::new(jobs::Jobs(diary.clone())),
+            Arc::new(cron_job::CronJob::new(diary)),
+            Arc::new(person::KUBECTL),
+            Arc::new(person::CLI),
+            Arc::new(follow::Follow),
+            Arc::new(beats::Beats),
+        ]);
+    }
+    all
 }
 
 /// What a workload works with.

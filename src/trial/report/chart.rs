@@ -104,7 +104,7 @@ impl Chart<'_> {
                 let mut at = y + high;
                 for (count, class, word) in [
                     (second.good, "good", "answered"),
-                    (second.excused, "excused", "failed, excused"),
+                    (second.excused, "excused", "failed because of a fault"),
                     (second.failed, "bad", "failed"),
                 ] {
                     let part = high * count as f64 / all as f64;

@@ -108,8 +108,9 @@ fn faults(model: &Model<'_>) -> String {
             (None, None) => String::new(),
         };
         format!(
-            "<tr><td class=n>{:.1}</td><td class=n>{until}</td><td>{}</td><td>{became}</td></tr>\n",
+            "<tr><td class=n>{:.1}</td><td class=n>{until}</td><td><code>{}</code> {}</td><td>{became}</td></tr>\n",
             span.begun.as_secs_f64(),
+            escape(span.name()),
             escape(&span.what)
         )
     };
@@ -137,11 +138,8 @@ fn keys() -> String {
         ("#be185d", "pods\u{2019} processes"),
         ("#0f766e", "membership"),
     ];
-    let requests = [
-        ("#4ade80", "answered"),
-        ("#fbbf24", "failed, and a fault excuses it"),
-        ("#dc2626", "failed without an excuse"),
-    ];
+    let requests =
+        [("#4ade80", "answered"), ("#fbbf24", "failed because of a fault"), ("#dc2626", "failed at another time")];
     let latency = [("#1e40af", "median"), ("#94a3b8", "99th percentile")];
     let star = "; \u{2605} it hit the leader";
     let all = [
@@ -155,19 +153,26 @@ fn keys() -> String {
 /// The whole page; it needs nothing else.
 pub fn page(model: &Model<'_>) -> String {
     let seed = model.schedule.seed.map_or("written by hand".to_owned(), |seed| format!("seed {seed}"));
-    let schedule = serde_yaml::to_string(model.schedule).unwrap_or_default();
+    // `raftsman chaos run` has no `--replay`, and excuses no failed request.
+    let (schedule, counted) = if model.streams().any(|stream| stream == Stream::Probe) {
+        (String::new(), "<p class=sub>Every failed request counts against <code>--answered</code>.</p>")
+    } else {
+        let yaml = escape(&serde_yaml::to_string(model.schedule).unwrap_or_default());
+        let summary = "<summary>as <code>--replay</code> takes it</summary>";
+        (format!("<h2>The schedule</h2><details>{summary}<pre>{yaml}</pre></details>"), "")
+    };
     format!(
         "<!doctype html>\n<html lang=en><meta charset=utf-8><meta name=viewport content=\"width=device-width\">\
 <title>chaos: {scenario}, {seed}</title><style>{STYLE}</style>\n\
 <h1 class={class}>{headline}</h1>\n<p class=sub>Scenario <b>{scenario}</b>, {seed}. Again: <code>{again}</code></p>\n\
 {keys}<div class=chart>{chart}</div>\n\
 <h2>Invariants</h2><table><tr><th>verdict<th>invariant<th>basis, or what broke it</tr>\n{verdicts}</table>\n\
-<h2>Recovery</h2><p class=sub>Alone: nothing else was going on, so what is promised is judged. 0 ms to the last request that failed: \
-none did.</p><table><tr><th>from what to what<th class=n>times<th class=n>p50<th class=n>p99<th class=n>worst</tr>\n{recoveries}</table>\n\
-<h2>Requests</h2><table><tr><th>kind<th class=n>all<th class=n>failed, excused<th class=n>failed without excuse<th class=n>longest without an answer</tr>\n{requests}</table>\n\
+<h2>Recovery</h2><p class=sub>\"Alone\" means that no other fault overlapped. 0 ms to the last failed request \
+means that none failed.</p><table><tr><th>from what to what<th class=n>times<th class=n>p50<th class=n>p99<th class=n>worst</tr>\n{recoveries}</table>\n\
+<h2>Requests</h2>{counted}<table><tr><th>kind<th class=n>all<th class=n>failed because of a fault<th class=n>failed at another time<th class=n>longest without an answer</tr>\n{requests}</table>\n\
 <h2>What failed requests said</h2><table><tr><th class=\"n s\">times<th>kind<th>reason<th class=n>first (s)</tr>\n{reasons}</table>\n\
 <h2>Faults</h2><table><tr><th class=\"n s\">from (s)<th class=\"n s\">until (s)<th>fault<th>what became of it</tr>\n{faults}</table>\n\
-{notes}<h2>The schedule</h2><details><summary>as <code>--replay</code> takes it</summary><pre>{schedule}</pre></details></html>\n",
+{notes}{schedule}</html>\n",
         scenario = escape(&model.schedule.scenario),
         class = if model.passed() { "ok" } else { "no" },
         headline = escape(&headline(model)),
@@ -180,6 +185,5 @@ none did.</p><table><tr><th>from what to what<th class=n>times<th class=n>p50<th
         reasons = reasons(model),
         faults = faults(model),
         notes = notes(model),
-        schedule = escape(&schedule),
     )
 }

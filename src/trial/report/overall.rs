@@ -66,7 +66,10 @@ pub fn overall(runs: &[Run]) -> String {
         lines.push(row(&one.what, [one.times.len().to_string(), p50, p99, worst]));
     }
     lines.push(String::new());
-    lines.push(row("requests", ["all", "excused", "failed", ""].map(str::to_owned)));
+    lines.push(row(
+        "requests (failed because of a fault, or otherwise)",
+        ["all", "by fault", "otherwise", ""].map(str::to_owned),
+    ));
     let mut requests: BTreeMap<&str, (usize, usize, usize)> = BTreeMap::new();
     for one in runs.iter().flat_map(|run| &run.requests) {
         let sum = requests.entry(&one.stream).or_default();

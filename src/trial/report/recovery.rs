@@ -55,7 +55,7 @@ pub fn recoveries(record: &Record) -> Vec<Recovery> {
         let node = span.touch.hosts.iter().find(|host| host.starts_with('n'));
         if span.leader {
             let alone = if times::leader_alone(record, span) { ALONE } else { "" };
-            let hit = format!("leader hit{alone} ({})", span.kind);
+            let hit = format!("leader hit{alone} ({})", span.name());
             add(format!("{hit} to the next acknowledged write"), times::outage(record, span).time());
             add(format!("{hit} to a new pod created and bound"), times::at_work(record, number, span).time());
             if !alone.is_empty() {
@@ -80,7 +80,7 @@ pub fn recoveries(record: &Record) -> Vec<Recovery> {
         }
     }
     for service in &record.service {
-        add("last fault healed to full service, each thing".to_owned(), service.after);
+        add("time to full recovery".to_owned(), service.after);
     }
     in_order(series)
 }

@@ -23,7 +23,10 @@ pub fn summary(model: &Model<'_>) -> String {
         lines.push(row(&one.what, [one.times.len().to_string(), p50, p99, worst]));
     }
     lines.push(String::new());
-    lines.push(row("requests", ["all", "excused", "failed", "gap"].map(str::to_owned)));
+    lines.push(row(
+        "requests (failed because of a fault, or otherwise)",
+        ["all", "by fault", "otherwise", "gap"].map(str::to_owned),
+    ));
     for stream in model.streams() {
         let (all, excused, failed) = model.counts(stream);
         let gap = model.gaps.iter().filter(|((of, _), _)| *of == stream).map(|(_, gap)| *gap).max();

@@ -106,6 +106,14 @@ pub enum Spec {
     ReplaceMaster { who: Who },
     /// A node joins; it leaves to heal.
     AddNode,
+    /// These masters, at least a majority, are down together.
+    QuorumLoss { who: Vec<Who> },
+    /// A backup is taken; healing restores the masters from it.
+    Restore,
+    /// All masters are lost; healing recovers the cluster from this one's disk alone.
+    Recover { who: Who },
+    /// All masters' disks are copied; healing puts the copies back.
+    RollBackDisks,
     /// A pod is deleted without grace, one that somebody will replace. Only in people's own runs.
     DeletePod { pick: u64 },
 }
@@ -144,6 +152,11 @@ impl Schedule {
             Spec::Partition { from, .. } => one_node(from),
             _ => false,
         })
+    }
+
+    /// The masters are made to lose acknowledged writes, so the API's history is not linearizable by design.
+    pub fn loses_writes(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step.fault, Spec::Restore | Spec::Recover { .. } | Spec::RollBackDisks))
     }
 
     /// Hosts must run with a clock that can be moved.

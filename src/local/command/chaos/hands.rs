@@ -66,8 +66,26 @@ pub enum Hit {
     Link(String),
     /// Whoever leads.
     Leadership,
-    /// A pod by namespace and name.
-    Pod(String, String),
+    /// One pod.
+    Pod(PodTarget),
+}
+
+/// The pod that `pod-kill` deletes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PodTarget {
+    namespace: String,
+    name: String,
+    uid: String,
+    grace_seconds: u32,
+}
+
+impl PodTarget {
+    fn of(pod: &Pod) -> Self {
+        let [namespace, name, uid] =
+            [&pod.metadata.namespace, &pod.metadata.name, &pod.metadata.uid].map(|it| it.clone().unwrap_or_default());
+        // A forced deletion would let the replacement of a pod with an identity start while the old one still writes.
+        Self { namespace, name, uid, grace_seconds: raftsman_api::fencing::has_identity(pod).into() }
+    }
 }
 
 impl Hit {
@@ -78,7 +96,7 @@ impl Hit {
             Self::Host(host) => format!("host {host} lost with everything on it"),
             Self::Link(host) => format!("host {host} off the network"),
             Self::Leadership => "the leadership handed over".to_owned(),
-            Self::Pod(namespace, name) => format!("pod {namespace}/{name} killed"),
+            Self::Pod(PodTarget { namespace, name, .. }) => format!("pod {namespace}/{name} killed"),
         }
     }
 
@@ -138,29 +156,29 @@ impl Hands<'_> {
             Spec::Transfer { .. } => Ok(Hit::Leadership),
             Spec::DeletePod { pick } => {
                 let mut pods: Vec<Pod> = items(&self.api.read("/api/v1/pods").await?);
-                pods.retain(is_replaceable);
+                let budgets = self.budgets().await?;
+                pods.retain(|pod| is_replaceable(pod) && forbid(&[pod], &budgets).is_none());
                 let at = usize::try_from(*pick).unwrap_or_default().checked_rem(pods.len());
-                match at.and_then(|at| pods.get(at)) {
-                    Some(Pod { metadata, .. }) => {
-                        let [namespace, name] = [&metadata.namespace, &metadata.name];
-                        Ok(Hit::Pod(namespace.clone().unwrap_or_default(), name.clone().unwrap_or_default()))
-                    }
-                    None => Err("no pod of a controller runs".to_owned()),
-                }
+                let pod = at.and_then(|at| pods.get(at)).map(|pod| Hit::Pod(PodTarget::of(pod)));
+                pod.ok_or_else(|| "no pod of a controller runs whose disruption budget lets it go".to_owned())
             }
             other => bail!("{} is not for people's applications", other.kind()),
         })
     }
 
+    /// The disruption budgets to respect.
+    async fn budgets(&self) -> anyhow::Result<Vec<PodDisruptionBudget>> {
+        if self.regardless {
+            return Ok(Vec::new());
+        }
+        Ok(items(&self.api.read("/apis/policy/v1/poddisruptionbudgets").await?))
+    }
+
     /// Why a node is to stay: its pods are needed.
     async fn spared(&self, host: &str) -> anyhow::Result<Option<String>> {
-        if self.regardless {
-            return Ok(None);
-        }
         let pods: Vec<Pod> =
             items(&self.api.read(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{host}")).await?);
-        let budgets: Vec<PodDisruptionBudget> = items(&self.api.read("/apis/policy/v1/poddisruptionbudgets").await?);
-        Ok(forbid(&pods.iter().collect::<Vec<_>>(), &budgets))
+        Ok(forbid(&pods.iter().collect::<Vec<_>>(), &self.budgets().await?))
     }
 
     fn cluster(&self) -> anyhow::Result<&LocalCluster> {
@@ -196,10 +214,13 @@ impl Hands<'_> {
             }
             Hit::Link(host) => self.link(host, false).await?,
             Hit::Leadership => drop(ask(self.api, &json!({ "change": "transfer", "to": null })).await?),
-            Hit::Pod(namespace, name) => {
+            Hit::Pod(PodTarget { namespace, name, uid, grace_seconds }) => {
                 let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
-                let at_once = json!({ "kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 0 });
-                self.api.write(Method::DELETE, &path, "application/json", &at_once).await?;
+                let options = json!({
+                    "kind": "DeleteOptions", "apiVersion": "v1",
+                    "gracePeriodSeconds": grace_seconds, "preconditions": { "uid": uid },
+                });
+                self.api.write(Method::DELETE, &path, "application/json", &options).await?;
             }
         }
         Ok(())
@@ -243,5 +264,20 @@ impl Hands<'_> {
         let (namespaces, progress) = (Namespaces::default(), Progress::new());
         wait::masters(cluster, self.api, &namespaces, PATIENCE, &progress).await?;
         wait::nodes(cluster, self.api, &namespaces, PATIENCE, &progress).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_with_an_identity_is_never_deleted_by_force() -> anyhow::Result<()> {
+        for (kind, grace_seconds) in [("StatefulSet", 1), ("ReplicaSet", 0)] {
+            let owner = json!({ "apiVersion": "apps/v1", "kind": kind, "name": "x", "uid": "u", "controller": true });
+            let pod: Pod = serde_json::from_value(json!({ "metadata": { "ownerReferences": [owner] } }))?;
+            assert_eq!(PodTarget::of(&pod).grace_seconds, grace_seconds, "{kind}");
+        }
+        Ok(())
     }
 }

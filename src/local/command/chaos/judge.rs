@@ -32,6 +32,9 @@ fn answered(name: &str, requests: &[&Request], percent: f64) -> Judged {
 
 /// A run without faults proves nothing.
 fn done(record: &Record) -> Result<String, String> {
+    if let Some(why) = record.broken.first() {
+        return Err(why.clone());
+    }
     if let Some((span, error)) = record.spans.iter().find_map(|span| Some((span, span.error.as_ref()?))) {
         return Err(format!("{}: {error}", span.what));
     }
@@ -80,6 +83,7 @@ mod tests {
         ] {
             assert!(!passes(&Record { spans: vec![span], ..record(1, 0) }));
         }
+        assert!(!passes(&Record { broken: vec!["the run was interrupted".to_owned()], ..record(1, 0) }));
         let away = Service { what: "all hosts are at work".to_owned(), after: None, last: "n1 is not".to_owned() };
         assert!(!passes(&Record { service: vec![away], ..record(1, 0) }));
     }

@@ -32,6 +32,19 @@ impl Kind {
     pub const ALL: [Self; 6] =
         [Self::LeaderKill, Self::LeaderTransfer, Self::MasterLoss, Self::NodeLoss, Self::NodeCut, Self::PodKill];
 
+    /// The kind that a schedule's step was made from.
+    pub fn of(fault: &Spec, masters: &[String]) -> Option<Self> {
+        Some(match fault {
+            Spec::Kill { .. } => Self::LeaderKill,
+            Spec::Transfer { .. } => Self::LeaderTransfer,
+            Spec::HostLoss { who } if masters.contains(&who.0) => Self::MasterLoss,
+            Spec::HostLoss { .. } => Self::NodeLoss,
+            Spec::Unplug { .. } => Self::NodeCut,
+            Spec::DeletePod { .. } => Self::PodKill,
+            _ => return None,
+        })
+    }
+
     /// It takes no more than the cluster's API, so it can be done to any cluster.
     pub fn by_api(self) -> bool {
         matches!(self, Self::LeaderTransfer | Self::PodKill)
@@ -114,6 +127,14 @@ mod tests {
         assert_eq!((schedule.steps.len(), kinds.len()), (6, 6), "{schedule:?}");
         assert!(schedule.steps.windows(2).all(|two| two[0].at_ms + two[0].for_ms < two[1].at_ms));
         assert!((0..20).any(|seed| mixture.schedule(seed).steps != schedule.steps));
+    }
+
+    #[test]
+    fn a_step_is_reported_under_the_name_of_its_flag() {
+        for kind in Kind::ALL {
+            let mixture = mixture(&[kind], 30);
+            assert_eq!(Kind::of(&mixture.schedule(1).steps[0].fault, &mixture.masters), Some(kind));
+        }
     }
 
     #[test]

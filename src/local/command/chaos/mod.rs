@@ -63,12 +63,12 @@ pub(super) struct RunOptions {
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
     /// Of a hundred requests so many must be answered, with a status below 400
-    #[arg(long, value_name = "PERCENT", default_value_t = 99.0)]
+    #[arg(long, value_name = "PERCENT", default_value_t = 99.0, value_parser = percent)]
     answered: f64,
-    /// No answer within this is none
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
+    /// Timeout for each probe
+    #[arg(long = "probe-timeout", alias = "patience", value_name = "TIME", default_value = "5s", value_parser = duration)]
     patience: Duration,
-    /// Take nodes away also where a disruption budget says that their pods are needed
+    /// Kill nodes and pods even where a disruption budget forbids it
     #[arg(long)]
     ignore_budgets: bool,
     /// Break the machines of a cluster that is elsewhere, by this way to run a command as root on each: 'ssh root@{address}'
@@ -80,6 +80,10 @@ pub(super) struct RunOptions {
     report: PathBuf,
 }
 
+fn percent(text: &str) -> Result<f64, &'static str> {
+    text.parse().ok().filter(|percent| (0.0..=100.0).contains(percent)).ok_or("expected a number from 0 to 100")
+}
+
 /// Does it.
 ///
 /// # Errors
@@ -88,5 +92,18 @@ pub async fn run(options: &ChaosOptions) -> anyhow::Result<ExitCode> {
     match &options.command {
         ChaosCommand::Run(how) => run::run(&options.chosen, how).await,
         ChaosCommand::Strike(how) => strike::run(how).await.map(|()| ExitCode::SUCCESS),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_threshold_that_no_run_could_meet_or_miss_is_refused() {
+        assert_eq!(percent("99.5"), Ok(99.5));
+        for text in ["-1", "101", "NaN", "inf", ""] {
+            assert!(percent(text).is_err(), "{text}");
+        }
     }
 }

@@ -18,15 +18,19 @@ use raftsman_trial::record::{Record, Service, Span};
 use raftsman_trial::report::{Model, page, summary};
 use raftsman_trial::schedule::{Schedule, Step};
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::fs::OpenOptions;
+use std::io::{ErrorKind, Read, Write};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 /// An application that was just applied answers by then.
 const FIRST: Duration = Duration::from_secs(180);
 
 pub(super) async fn run(chosen: &Chosen, options: &RunOptions) -> anyhow::Result<ExitCode> {
+    check_writable(&options.report)?;
     let here = match chosen.meaning()? {
         Meaning::Here(place) => Some(cluster(&place)?),
         Meaning::Open => Some(cluster(&Place::usual())?),
@@ -60,6 +64,16 @@ pub(super) async fn run(chosen: &Chosen, options: &RunOptions) -> anyhow::Result
     std::fs::write(report, page(&model)).with_context(|| report.display().to_string())?;
     raftsman_cli::outln!("\n{}\nreport: {}", summary(&model), report.display());
     Ok(if model.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Fails before the first fault if the report could not be written after the last. Changes no existing file.
+fn check_writable(report: &Path) -> anyhow::Result<()> {
+    let opened = match OpenOptions::new().write(true).create_new(true).open(report) {
+        Ok(_) => std::fs::remove_file(report),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => OpenOptions::new().write(true).open(report).map(drop),
+        Err(error) => Err(error),
+    };
+    opened.with_context(|| format!("--report {}: cannot write this file; name another", report.display()))
 }
 
 fn cluster(place: &Place) -> anyhow::Result<LocalCluster> {
@@ -96,6 +110,9 @@ fn schedule(options: &RunOptions, reach: &Reach, masters: &BTreeMap<u64, String>
             reachable.join(" and ")
         );
     }
+    if options.lasting.saturating_add(options.every) < Duration::from_secs(1) {
+        bail!("--lasting and --every: together they must be at least 1s");
+    }
     let nodes = reach.nodes();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let masters = masters.values().cloned().collect();
@@ -120,15 +137,20 @@ async fn first_answer(name: &str, probe: &Probe) -> anyhow::Result<()> {
 }
 
 /// Ends everything early, but never leaves a fault behind.
-fn interrupted() -> watch::Receiver<bool> {
+fn interrupted() -> std::io::Result<watch::Receiver<bool>> {
     let (send, receive) = watch::channel(false);
-    tokio::spawn(async move {
-        while tokio::signal::ctrl_c().await.is_ok() {
-            eprintln!("asked to end: everything is mended first");
-            send.send_replace(true);
-        }
-    });
-    receive
+    // CI systems cancel a job with SIGTERM, and a closed terminal sends SIGHUP.
+    for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
+        let (mut signals, send) = (signal(kind)?, send.clone());
+        tokio::spawn(async move {
+            while signals.recv().await.is_some() {
+                send.send_replace(true);
+                // Standard error may be gone with the terminal.
+                let _ = writeln!(std::io::stderr(), "interrupted: undoing the current fault first");
+            }
+        });
+    }
+    Ok(receive)
 }
 
 /// Waits until then; less if it is to end.
@@ -151,8 +173,8 @@ async fn watched(
     let (newest, leader) = watch::channel(None);
     let asking: Vec<_> =
         probes.into_iter().map(|(name, probe)| tokio::spawn(answers(probe, name, begun, is_over.clone()))).collect();
+    let mut stop = interrupted().context("install signal handlers")?;
     let work = async {
-        let mut stop = interrupted();
         let masters: Vec<String> = names.values().cloned().collect();
         let mut record = Record { masters: masters.len(), ..Record::default() };
         for step in &schedule.steps {
@@ -168,7 +190,9 @@ async fn watched(
         let after = whole.is_ok().then(|| begun.elapsed().saturating_sub(mended));
         let last = whole.err().map(|error| format!("{error:#}")).unwrap_or_default();
         record.service.push(Service { what: "all hosts are at work".to_owned(), after, last });
-        until(begun, Duration::from_secs(schedule.seconds), &mut stop).await;
+        if !until(begun, Duration::from_secs(schedule.seconds), &mut stop).await {
+            record.broken.push("the run was interrupted".to_owned());
+        }
         over.send_replace(true);
         record
     };
@@ -191,11 +215,12 @@ async fn one(
 ) -> Span {
     let now = begun.elapsed();
     let mut span = Span { kind: step.fault.kind(), begun: now, from: now, until: Some(now), ..Span::default() };
-    span.what.clone_from(&span.kind);
+    span.alias = Kind::of(&step.fault, masters).map(Kind::word);
+    span.what = span.name().to_owned();
     let hit: Hit = match hands.aim(&step.fault, leader, masters).await {
         Ok(Ok(hit)) => hit,
         Ok(Err(why)) => {
-            raftsman_cli::outln!("{:6.1} s  {}: left out, {why}", now.as_secs_f64(), span.kind);
+            raftsman_cli::outln!("{:6.1} s  {}: left out, {why}", now.as_secs_f64(), span.name());
             return Span { skipped: Some(why), ..span };
         }
         Err(error) => return Span { error: Some(format!("{error:#}")), ..span },
@@ -204,7 +229,7 @@ async fn one(
     span.leader = leader.is_some_and(|leader| span.touch.hosts.contains(leader));
     (span.hit, span.silences) = (span.touch.hosts.clone(), step.fault.silences());
     let mark = if span.leader { " (the leader)" } else { "" };
-    raftsman_cli::outln!("{:6.1} s  {}{mark}", now.as_secs_f64(), span.what);
+    raftsman_cli::outln!("{:6.1} s  {}: {}{mark}", now.as_secs_f64(), span.name(), span.what);
     let length = Duration::from_millis(step.for_ms);
     let (struck, elsewhere) = match hands.strike(&hit, length).await {
         Ok(elsewhere) => (Ok(()), elsewhere),
@@ -240,6 +265,19 @@ fn again(words: impl Iterator<Item = String>, seed: Option<u64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_report_is_checked_without_changing_anything() -> anyhow::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let (new, old) = (dir.path().join("new.html"), dir.path().join("old.html"));
+        std::fs::write(&old, "earlier run")?;
+        check_writable(&new)?;
+        check_writable(&old)?;
+        assert!(!new.exists());
+        assert_eq!(std::fs::read_to_string(old)?, "earlier run");
+        assert!(check_writable(dir.path()).is_err() && check_writable(&new.join("report.html")).is_err());
+        Ok(())
+    }
 
     #[test]
     fn the_same_run_can_be_had_again() {

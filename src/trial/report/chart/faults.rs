@@ -13,7 +13,10 @@ const LETTER: f64 = 6.2;
 
 fn colour(kind: &str) -> &'static str {
     match kind {
-        "kill" | "terminate" | "host-loss" | "power-cut" | "unplug" => "#c2410c",
+        "kill" | "terminate" | "host-loss" | "power-cut" | "unplug" | "quorum-loss" => "#c2410c",
+        "leader-kill" | "master-loss" | "node-loss" | "node-cut" => "#c2410c",
+        "pod-kill" => "#be185d",
+        "restore" | "recover" | "roll-back-disks" => "#7e22ce",
         "pause" | "starve" | "starve-host" | "clock-jump" | "expired-certificate" => "#a16207",
         "partition" | "flap" | "loss" | "duplicate" | "delay" | "slow-link" => "#1d4ed8",
         "slow-disk" | "full-disk" | "read-only-disk" | "hung-disk" | "failed-disk" => "#7e22ce",
@@ -34,7 +37,7 @@ struct Bar<'a> {
 
 impl Bar<'_> {
     fn word(&self) -> String {
-        format!("{}{}", self.span.kind, self.mark)
+        format!("{}{}", self.span.name(), self.mark)
     }
 
     /// How long its word is.
@@ -110,7 +113,7 @@ impl Chart<'_> {
     /// The bar with its word in it, or beside it if there is room until the next one.
     fn fault(&mut self, bar: Bar<'_>, next: f64) {
         let (span, y) = (bar.span, self.y);
-        let (from, width, fill) = (bar.from, bar.to - bar.from, colour(&span.kind));
+        let (from, width, fill) = (bar.from, bar.to - bar.from, colour(span.name()));
         let (what, mark, begun) = (escape(&span.what), bar.mark, span.begun.as_secs_f64());
         let lasts = span.until.map_or("never healed".to_owned(), |until| {
             format!("for {:.1} s", until.saturating_sub(span.begun).as_secs_f64())

@@ -1,0 +1,53 @@
+//! Losing the control plane stops no pod: StatefulSet members keep writing while the masters have no quorum.
+
+use super::Verdict;
+use crate::record::{Line, Record, Span};
+use std::time::Duration;
+
+/// Members write five times a second. A longer gap than this is a freeze, not a busy machine.
+const MAX_GAP: Duration = Duration::from_secs(8);
+/// A fault on a node may affect fencing for so long after it was healed.
+const SETTLE_TIME: Duration = Duration::from_secs(20);
+
+/// The invariant.
+pub(super) struct RunsWithoutQuorum;
+
+/// A fault on any node overlaps the outage: the nodes may not have reached each other.
+fn nodes_disturbed(record: &Record, outage: &Span, until: Duration) -> bool {
+    record.spans.iter().filter(|span| span.skipped.is_none()).any(|span| {
+        let on_nodes = span.touch.pods || span.hit.iter().any(|host| host.starts_with('n'));
+        on_nodes && span.begun <= until && outage.begun <= span.over().saturating_add(SETTLE_TIME)
+    })
+}
+
+/// The start of the first gap longer than [`MAX_GAP`] between `from` and `until`.
+fn first_gap(lines: &[Line], from: Duration, until: Duration) -> Option<Duration> {
+    let written = lines.iter().map(|line| line.at).filter(|at| (from..until).contains(at));
+    let times: Vec<Duration> = [from].into_iter().chain(written).chain([until]).collect();
+    times.iter().zip(times.iter().skip(1)).find(|(a, b)| b.saturating_sub(**a) > MAX_GAP).map(|(a, _)| *a)
+}
+
+impl Verdict for RunsWithoutQuorum {
+    fn name(&self) -> &'static str {
+        "pods keep running while the masters have no quorum"
+    }
+
+    fn check(&self, record: &Record) -> Result<String, String> {
+        let (mut judged, mut disturbed) = (0, 0);
+        for outage in record.spans.iter().filter(|span| span.kind == "quorum-loss" && span.skipped.is_none()) {
+            let Some(until) = outage.until else { continue };
+            if nodes_disturbed(record, outage, until) {
+                disturbed += 1;
+                continue;
+            }
+            judged += 1;
+            for (name, lines) in &record.diaries {
+                let was_running = lines.iter().any(|line| line.at <= outage.begun && outage.begun <= line.at + MAX_GAP);
+                if let Some(at) = first_gap(lines, outage.begun, until).filter(|_| was_running) {
+                    return Err(format!("{name} stopped at {:.1} s: {}", at.as_secs_f64(), outage.what));
+                }
+            }
+        }
+        Ok(format!("{judged} outages; {disturbed} more overlapped a fault on a node"))
+    }
+}

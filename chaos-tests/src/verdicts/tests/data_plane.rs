@@ -1,0 +1,38 @@
+//! Volumes and pods outlive the control plane.
+
+use super::super::{markers::Markers, quorum::RunsWithoutQuorum};
+use super::*;
+
+pub(super) fn marker(released: bool, present: bool) -> Marker {
+    Marker { name: "marker-1".to_owned(), node: "n1".to_owned(), created: s(100.0), released, present }
+}
+
+#[test]
+fn only_a_release_or_an_early_disk_failure_explains_a_missing_marker() {
+    let check = |second: Marker, spans: Vec<Span>| {
+        Markers.check(&Record { markers: vec![marker(false, true), second], spans, ..Record::default() })
+    };
+    let lost = || marker(false, false);
+    assert!(check(marker(true, false), vec![]).is_ok());
+    assert!(check(lost(), vec![]).unwrap_err().contains("gone from n1"));
+    assert!(check(lost(), vec![fault("restore", "m1", 90.0, 110.0)]).is_err());
+    assert!(check(lost(), vec![fault("power-cut", "n1", 110.0, 115.0)]).is_ok());
+    for (node, at) in [("n2", 110.0), ("n1", 200.0), ("n1", 50.0)] {
+        assert!(check(lost(), vec![fault("power-cut", node, at, at + 5.0)]).is_err(), "{node} at {at}");
+    }
+    assert!(Markers.check(&Record::default()).is_err(), "a run without markers proves nothing");
+}
+
+#[test]
+fn a_pod_that_freezes_without_quorum_breaks_the_run_unless_nodes_were_hit() {
+    let check = |frozen_from: u32, mut spans: Vec<Span>| {
+        spans.push(fault("quorum-loss", "m1", 100.0, 150.0));
+        let lines = (0..200).filter(|at| !(frozen_from..152).contains(at)).map(|at| line(f64::from(at), "a"));
+        let diaries = [("member-0".to_owned(), lines.collect())].into();
+        RunsWithoutQuorum.check(&Record { diaries, spans, ..Record::default() })
+    };
+    assert!(check(152, vec![]).unwrap().starts_with("1 outages"));
+    assert!(check(130, vec![]).unwrap_err().contains("member-0 stopped at 129.0 s"));
+    assert!(check(130, vec![fault("kill", "m2", 110.0, 120.0)]).is_err());
+    assert!(check(130, vec![fault("unplug", "n1", 110.0, 160.0)]).unwrap().starts_with("0 outages"));
+}
