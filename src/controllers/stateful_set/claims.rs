@@ -89,13 +89,49 @@ pub(super) fn own(work: &Work<'_>, ordinal: i64, pod: &Object) -> Vec<Action> {
     changes
 }
 
+/// Whether deleting `pod` now leaves its claims as the retention policy wants them.
+pub(super) fn is_ready_for_pod_deletion(work: &Work<'_>, ordinal: i64, pod: &Object) -> bool {
+    let owns = |(claim, _): &Claim| claim.meta.owners.iter().any(|owner| owner.uid == pod.meta.uid);
+    let at_stake = goes_with_pod(work, ordinal) || held(work, ordinal).iter().any(owns);
+    !at_stake || own(work, ordinal, pod).is_empty()
+}
+
+/// Under `whenDeleted: Retain`, releases the claims of ordinals without a pod that the set still owns from an earlier policy.
+pub(super) fn release_unused(work: &Work<'_>) -> Vec<Action> {
+    if goes_with_set(work) {
+        return Vec::new();
+    }
+    let is_unused = |claim: &&Arc<Object>| {
+        identity::split(claim.key.name()).is_some_and(|(_, ordinal)| {
+            let mut templates = work.spec.volume_claim_templates.iter().flatten();
+            templates.any(|template| key(work, template, ordinal) == claim.key)
+                && work.view.get(&work.pod_key(&identity::pod_name(work, ordinal))).is_none()
+        })
+    };
+    let release = |claim: &Arc<Object>| {
+        let typed = objects::decode::<PersistentVolumeClaim>(claim)?;
+        ownership::release(claim, &typed.metadata, work.subject.uid())
+    };
+    let owned = ownership::controlled(work.view, &work.subject.object, &CLAIMS);
+    owned.filter(is_unused).filter_map(release).collect()
+}
+
+/// Whether the ordinal is scaled down under `whenScaled: Delete`.
+pub(super) fn goes_with_pod(work: &Work<'_>, ordinal: i64) -> bool {
+    let policy = work.spec.persistent_volume_claim_retention_policy.as_ref();
+    !work.in_range(ordinal) && policy.is_some_and(|policy| policy.when_scaled.as_deref() == Some("Delete"))
+}
+
+fn goes_with_set(work: &Work<'_>) -> bool {
+    let policy = work.spec.persistent_volume_claim_retention_policy.as_ref();
+    policy.is_some_and(|policy| policy.when_deleted.as_deref() == Some("Delete"))
+}
+
 /// With whom the claim of an ordinal goes: with its pod if that is beyond the range, or with the set, or with nobody.
 fn owner(work: &Work<'_>, ordinal: i64, pod: Option<&Object>) -> Option<OwnerReference> {
-    let policy = work.spec.persistent_volume_claim_retention_policy.as_ref()?;
-    let deletes = |when: &Option<String>| when.as_deref() == Some("Delete");
-    match pod.filter(|_| !work.in_range(ordinal) && deletes(&policy.when_scaled)) {
+    match pod.filter(|_| goes_with_pod(work, ordinal)) {
         Some(pod) => Some(objects::controlled_by("v1", "Pod", pod.key.name(), &pod.meta.uid)),
-        None => deletes(&policy.when_deleted).then(|| work.subject.reference()),
+        None => goes_with_set(work).then(|| work.subject.reference()),
     }
 }
 

@@ -138,3 +138,44 @@ fn a_new_set_waits_until_the_claims_of_its_namesake_are_gone() {
     assert_eq!(world.pods(), ["web-0", "web-1"]);
     assert_ne!(world.cluster.view().get(&key).unwrap().meta.uid, gone);
 }
+
+#[test]
+fn a_change_to_retain_reaches_claims_behind_an_unready_pod_and_claims_without_a_pod() {
+    let mut world = World::new(with_claims(json!({"whenDeleted": "Delete", "whenScaled": "Retain"})));
+    world.edit("spec.replicas", 3);
+    world.run();
+    world.edit("spec.replicas", 2);
+    world.run();
+    world.cluster.run_pod(&pod_key("web-0"), false);
+    world.edit("spec.persistentVolumeClaimRetentionPolicy.whenDeleted", "Retain");
+    world.settle();
+    world.cluster.remove(&world.key.clone());
+    world.cluster.settle(&[&crate::garbage::Garbage]);
+    assert_eq!(world.cluster.names(&CLAIMS), ["data-web-0", "data-web-1", "data-web-2"]);
+}
+
+#[test]
+fn a_scale_down_that_is_undone_while_the_pod_terminates_keeps_the_claim() {
+    let mut world = World::new(with_claims(json!({"whenDeleted": "Retain", "whenScaled": "Delete"})));
+    world.run();
+    world.edit("spec.replicas", 1);
+    world.settle();
+    assert_eq!(owners(&world, "data-web-1"), ["Pod"]);
+    world.edit("spec.replicas", 2);
+    world.settle();
+    world.nodes_work();
+    world.cluster.settle(&[&crate::garbage::Garbage]);
+    assert_eq!(world.cluster.names(&CLAIMS), ["data-web-0", "data-web-1"]);
+}
+
+#[test]
+fn a_pod_is_scaled_down_only_after_it_owns_its_claim() {
+    let mut world = World::new(with_claims(json!({"whenDeleted": "Retain", "whenScaled": "Delete"})));
+    world.run();
+    world.edit("spec.replicas", 1);
+    let mut deletes = || {
+        let plan = world.cluster.step(&StatefulSets, &world.key.clone());
+        plan.actions().filter(|action| action.verb() == "delete").count()
+    };
+    assert_eq!([deletes(), deletes()], [0, 1]);
+}

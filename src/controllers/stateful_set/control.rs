@@ -7,6 +7,7 @@ use crate::plan::BURST;
 use crate::share::share;
 use crate::{Action, pods};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use std::time::Duration;
 
 /// Whether the plan may go on beyond this pod.
 #[derive(PartialEq)]
@@ -19,6 +20,13 @@ enum Step {
 
 /// Brings the pods nearer to what the set says. Scaling comes before updating.
 pub(super) fn manage(work: &mut Work<'_>, revisions: &Revisions, replicas: &Members, condemned: &[Member]) {
+    // Before anything that waits for a pod: a claim that the policy retains must not keep an owner that can be deleted.
+    for member in replicas.values().chain(condemned) {
+        if !claims::goes_with_pod(work, member.ordinal) {
+            claims::own(work, member.ordinal, &member.object).into_iter().for_each(|change| work.plan.push(change));
+        }
+    }
+    claims::release_unused(work).into_iter().for_each(|change| work.plan.push(change));
     let ordered = work.is_ordered();
     let before = work.plan.all_chains().count();
     let is_full = |work: &Work<'_>| work.plan.all_chains().count() - before >= BURST;
@@ -45,7 +53,9 @@ pub(super) fn manage(work: &mut Work<'_>, revisions: &Revisions, replicas: &Memb
         }
     }
     for member in condemned {
-        claims::own(work, member.ordinal, &member.object).into_iter().for_each(|change| work.plan.push(change));
+        if claims::goes_with_pod(work, member.ordinal) {
+            claims::own(work, member.ordinal, &member.object).into_iter().for_each(|change| work.plan.push(change));
+        }
     }
     let unhealthy = first_unhealthy(work, replicas, condemned);
     for member in condemned {
@@ -128,7 +138,6 @@ fn keep(work: &mut Work<'_>, member: &Member) -> Step {
         let told = work.subject.event(false, "FailedUpdate", told);
         work.plan.push(told);
     }
-    claims::own(work, member.ordinal, &member.object).into_iter().for_each(|change| work.plan.push(change));
     if member.is_available(work) { Step::On } else { Step::Wait }
 }
 
@@ -145,6 +154,10 @@ fn condemn(work: &mut Work<'_>, member: &Member, first_unhealthy: Option<i64>) -
 }
 
 fn end(work: &mut Work<'_>, member: &Member) {
+    // The pod's deletion decides the fate of the claims it owns, so their owners are corrected first.
+    if !claims::is_ready_for_pod_deletion(work, member.ordinal, &member.object) {
+        return work.plan.requeue(Duration::ZERO);
+    }
     let name = member.object.key.name();
     let told = format!("delete Pod {name} in StatefulSet {} successful", work.subject.name());
     let told = work.subject.event(true, "SuccessfulDelete", told);
@@ -165,14 +178,26 @@ fn update(work: &mut Work<'_>, revisions: &Revisions, replicas: &Members) {
     let mut left = most - (wanted - i64::try_from(healthy).unwrap_or(i64::MAX));
     let newest = revisions.update().name();
     let above = replicas.range(work.start() + partition..).rev().map(|(_, member)| member);
-    for member in above.filter(|member| member.revision() != newest && !member.is_terminating()) {
-        // One that does not serve is away already, and may be what a broken revision left behind. One that serves, though not
-        // for long enough yet, is none of these.
-        if !member.is_ready() {
+    // Ordinals above the current one whose update is complete or has not begun; all others above it are in progress.
+    let mut at_rest = 0;
+    for member in above {
+        if member.revision() == newest || member.is_terminating() {
+            at_rest += i64::from(member.is_healthy(work));
+            continue;
+        }
+        let in_progress = work.ordinals().end - 1 - member.ordinal - at_rest;
+        let replace = if member.is_ready() {
+            left > 0
+        } else {
+            // An unready pod may be left over from a broken revision, so it costs no availability. But members of a
+            // quorum also turn unready while a peer restarts: those that have started are replaced in turn.
+            in_progress < most || pods::phase(&member.pod) == "Pending"
+        };
+        if replace {
+            left -= i64::from(member.is_ready());
             end(work, member);
-        } else if left > 0 {
-            left -= 1;
-            end(work, member);
+        } else {
+            at_rest += 1;
         }
     }
 }

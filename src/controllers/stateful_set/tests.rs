@@ -258,3 +258,30 @@ fn millions_of_pods_are_made_in_bursts_and_no_more_than_find_a_node() {
         assert_eq!(world.pods()[0], format!("web-{}", i32::MAX));
     }
 }
+
+#[test]
+fn a_parallel_update_spares_peers_that_turn_unready_while_one_restarts() {
+    let mut set_ = web(3);
+    set(&mut set_, "spec.podManagementPolicy", "Parallel");
+    let mut world = World::new(set_);
+    world.run();
+    world.new_image("i:2");
+    world.settle();
+    let terminating = |world: &World| -> Vec<String> {
+        let view = world.cluster.view();
+        view.list(&PODS, None).filter(|pod| pod.meta.deleting).map(|pod| pod.key.name().to_owned()).collect()
+    };
+    for peer in ["web-0", "web-1"] {
+        world.cluster.run_pod(&pod_key(peer), false);
+    }
+    world.settle();
+    assert_eq!(terminating(&world), ["web-2"]);
+    world.nodes_work();
+    world.settle();
+    assert_eq!(terminating(&world), [""; 0], "the new web-2 is not ready yet");
+    world.nodes_work();
+    world.settle();
+    assert_eq!(terminating(&world), ["web-1"]);
+    world.run();
+    assert_eq!(world.images(), ["i:2"; 3]);
+}
