@@ -26,7 +26,7 @@ mod unique;
 mod usage;
 pub mod write;
 
-pub use aggregate::{answering, read_group};
+pub use aggregate::{answering, purge_namespace, read_group};
 pub use audit::Auditor;
 pub use auth::policy::make_default_roles;
 pub use backup::BackupSource;

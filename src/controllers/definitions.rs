@@ -1,5 +1,6 @@
 //! Custom kinds: whether the names of a definition are free, and the end of its objects when it is deleted.
 
+use crate::ownership::dependents;
 use crate::plan::BURST;
 use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use raftsman_api::custom::DEFINITIONS;
@@ -8,6 +9,11 @@ use raftsman_api::{meta, registry, time};
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
+use std::time::Duration;
+
+/// How long after its deletion a CRD waits at most for the garbage collector.
+const COLLECTION_TIMEOUT: Duration = Duration::from_secs(300);
+const COLLECTION_RECHECK: Duration = Duration::from_millis(500);
 
 static RESOURCE: LazyLock<Resource> = LazyLock::new(|| Resource::from(DEFINITIONS));
 
@@ -142,6 +148,22 @@ fn accept(view: &View, object: &Object, definition: &Value, now: &Now) -> Plan {
     plan
 }
 
+/// Whether a deleted object of `resource`, as far as history reaches, has a dependent that is neither released nor deleted.
+fn has_uncollected_dependents(view: &View, resource: &Resource) -> bool {
+    let floor = view.table(resource).map_or(0, |table| table.floor());
+    let mut deletions = view.changes_after(resource, floor).into_iter().flatten().filter(|change| change.deleted);
+    deletions.any(|change| dependents(view, &change.object).any(|dependent| !dependent.meta.deleting))
+}
+
+/// Whether clients can reach objects of `resource`: it is built in, or its CRD serves a version.
+pub(crate) fn is_served(view: &View, resource: &Resource) -> bool {
+    registry::Kinds::built_in().stored(resource.group(), resource.plural()).is_some()
+        || view.get(&definition_of(resource)).is_some_and(|definition| {
+            let definition: Value = serde_json::from_slice(&definition.json).unwrap_or_default();
+            definition.list("spec.versions").iter().any(|version| version.flag("served"))
+        })
+}
+
 /// Deletes the objects of a kind that is going, and lets the definition go when none is left.
 fn clean_up(view: &View, object: &Object, definition: &Value, now: &Now) -> Plan {
     const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
@@ -160,6 +182,12 @@ fn clean_up(view: &View, object: &Object, definition: &Value, now: &Now) -> Plan
         let message = "CustomResource deletion is in progress";
         let going = condition("Terminating", true, "InstanceDeletionInProgress", message);
         plan.chain(with_status(object, definition, json!({}), &[going], now).into_iter().collect());
+        return plan;
+    }
+    // Once the kind is unknown, the garbage collector can no longer tell that these owners are gone.
+    let deleted_at = meta::deletion_timestamp(definition).and_then(time::parse);
+    if deleted_at.is_some_and(|at| now.since(at) < COLLECTION_TIMEOUT) && has_uncollected_dependents(view, &resource) {
+        plan.requeue(COLLECTION_RECHECK);
         return plan;
     }
     let rest: Vec<&str> = finalizers.into_iter().filter(|name| *name != CLEANUP).collect();

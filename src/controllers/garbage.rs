@@ -2,6 +2,7 @@
 
 mod owners;
 
+use crate::ownership::dependents;
 use crate::plan::BURST;
 use crate::{Action, Controller, Now, Plan, Propagation, WorkKey};
 use owners::{Found, find, invalid_owner, is_namespaced, waits};
@@ -102,7 +103,7 @@ fn delete(object: &Object, propagation: Propagation) -> Action {
 fn orphan(view: &View, owner: &Object, finalizers: &[&str]) -> Plan {
     let uid = &owner.meta.uid;
     let mut plan = Plan::none();
-    for dependent in view.by_owner(uid).take(BURST) {
+    for dependent in dependents(view, owner).take(BURST) {
         plan.push(without_owners(dependent, |owner| *owner == **uid));
     }
     if plan.is_empty() { without_finalizer(owner, finalizers, ORPHAN) } else { plan }
@@ -112,7 +113,7 @@ fn orphan(view: &View, owner: &Object, finalizers: &[&str]) -> Plan {
 fn foreground(view: &View, owner: &Object, finalizers: &[&str]) -> Plan {
     let uid = &owner.meta.uid;
     // What owns itself does not wait for itself.
-    let mut others = view.by_owner(uid).filter(|dependent| dependent.meta.uid != *uid);
+    let mut others = dependents(view, owner).filter(|dependent| dependent.meta.uid != *uid);
     if !others.any(|dependent| blocks(dependent, uid)) {
         return without_finalizer(owner, finalizers, FOREGROUND);
     }
@@ -156,7 +157,7 @@ fn dependent(view: &View, object: &Object) -> Plan {
         plan.push(without_owners(object, |uid| lost.contains(&uid)));
         return plan;
     }
-    let mut own = view.by_owner(&object.meta.uid).peekable();
+    let mut own = dependents(view, object).peekable();
     if waiting == 0 || own.peek().is_none() {
         plan.push(delete(object, own_policy(&json)));
     } else if own.any(|own| waits(own)) && owners.iter().any(|owner| owner.block_deletion) {

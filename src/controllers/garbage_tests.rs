@@ -212,3 +212,65 @@ proptest! {
         prop_assert_eq!(names(&cluster), left);
     }
 }
+
+fn widget_definition() -> Value {
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "widgets.example.com", "finalizers": ["customresourcecleanup.apiextensions.k8s.io"]},
+        "spec": {"group": "example.com", "scope": "Namespaced", "names": {"kind": "Widget", "plural": "widgets"}},
+        "status": {"conditions": [{"type": "Established", "status": "True"}]},
+    })
+}
+
+fn owned_by_widget(name: &str, api_version: &str) -> Value {
+    let mut dependent = object(name, &[]);
+    dependent["metadata"]["ownerReferences"] =
+        json!([{"apiVersion": api_version, "kind": "Widget", "name": "w", "uid": "uid-w"}]);
+    dependent
+}
+
+#[test]
+fn an_owner_on_an_extension_api_server_is_not_taken_for_gone() {
+    let mut cluster = Cluster::default();
+    cluster.put(widget_definition());
+    cluster.put(json!({
+        "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": "v2.example.com"},
+        "spec": {"group": "example.com", "version": "v2", "service": {"namespace": "y", "name": "api"}},
+    }));
+    cluster.put(owned_by_widget("of-crd", "example.com/v1"));
+    cluster.put(owned_by_widget("of-extension", "example.com/v2"));
+    cluster.settle(&[&Garbage]);
+    assert_eq!(names(&cluster), ["of-extension"]);
+}
+
+#[test]
+fn a_cluster_scoped_object_is_kept_when_its_reference_misnames_a_namespaced_owner() {
+    let mut cluster = family();
+    let owner = json!({"apiVersion": "core/v1", "kind": "ConfigMap", "name": "owner", "uid": "uid-owner"});
+    let metadata = json!({"name": "pv", "ownerReferences": [owner]});
+    cluster.put(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata}));
+    cluster.settle(&[&Garbage]);
+    assert_eq!(cluster.names(&objects::VOLUMES), ["pv"]);
+}
+
+#[test]
+fn a_crd_stays_until_the_dependents_of_its_objects_are_collected() {
+    use crate::definitions::Definitions;
+    for collector_works in [true, false] {
+        let mut cluster = Cluster::default();
+        let crd = cluster.put(widget_definition()).key.clone();
+        let metadata = json!({"name": "w", "namespace": "x", "uid": "uid-w"});
+        cluster.put(json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": metadata}));
+        cluster.put(owned_by_widget("dependent", "example.com/v1"));
+        cluster.delete(cluster.json(&crd), None, None);
+        cluster.settle(&[&Definitions]);
+        if collector_works {
+            cluster.settle(&[&Garbage]);
+            assert_eq!(names(&cluster), [""; 0]);
+        } else {
+            cluster.pass(300);
+        }
+        cluster.settle(&[&Definitions]);
+        assert!(cluster.view().get(&crd).is_none());
+    }
+}

@@ -60,7 +60,7 @@ impl Source<'_> {
 /// The owner's revisions, oldest first, and the adoptions to carry out.
 pub(crate) fn claim(view: &View, subject: &Subject, selector: &Selector) -> (Vec<Revision>, Vec<Action>) {
     let (mut own, mut changes) = (Vec::new(), Vec::new());
-    for object in ownership::controlled(view, subject.uid(), &CONTROLLER_REVISIONS) {
+    for object in ownership::controlled(view, &subject.object, &CONTROLLER_REVISIONS) {
         own.extend(objects::decode(object).map(|typed| Revision { object: object.clone(), typed }));
     }
     own.sort_by(|a, b| (a.typed.revision, a.name()).cmp(&(b.typed.revision, b.name())));

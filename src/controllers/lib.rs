@@ -5,6 +5,7 @@
 //! [`Executor`], [`Views`] and [`Clock`]), clocks or randomness in planners, and the scheduler, which has its own room.
 
 mod action;
+mod aggregation;
 mod autoscaler;
 mod bootstrap_tokens;
 mod cluster_roles;
@@ -75,6 +76,7 @@ pub use controller::Controller;
 pub use events::{Correlator as EventCorrelator, Scribe, Source as EventSource, record as record_event};
 pub use executor::{Clock, ExecuteError, Executor, SystemClock, Views};
 pub use heartbeats::{HeartbeatTable, Heartbeats};
+pub use ownership::controller_of;
 pub use patch::{between as patch_between, difference as patch_difference, status as patch_status};
 pub use plan::{Failure, Now, Plan};
 pub use raftsman_api::propagation::Propagation;

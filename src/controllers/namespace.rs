@@ -2,13 +2,14 @@
 
 use crate::objects::{self, NAMESPACES, PODS};
 use crate::plan::BURST;
-use crate::{Action, Controller, Failure, Key, Now, Plan, WorkKey, conditions, patch};
+use crate::{Action, Controller, Failure, Key, Now, Plan, WorkKey, aggregation, conditions, definitions, patch};
 use k8s_openapi::api::core::v1::{Namespace, NamespaceCondition, NamespaceStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::kind::Subresource;
 use raftsman_api::value::{At, set};
 use raftsman_state::{Change, Object, View};
-use serde_json::Value;
+use serde_json::{Value, json};
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,12 @@ impl Controller for Namespaces {
     fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *NAMESPACES {
-            return if change.object.meta.deleting && !change.deleted { vec![key.clone()] } else { Vec::new() };
+            // Its own status writes must not wake this controller: that would defeat the back-off after a failure.
+            let spec = |object: &Object| objects::decode::<Namespace>(object).map(|namespace| namespace.spec.clone());
+            let is_known = |was: &Arc<Object>| was.meta.deleting && spec(was) == spec(&change.object);
+            let wanted =
+                change.object.meta.deleting && !change.deleted && !change.previous.as_ref().is_some_and(is_known);
+            return if wanted { vec![key.clone()] } else { Vec::new() };
         }
         let gone = change.deleted && !key.namespace().is_empty();
         let namespace = gone.then(|| view.get(&Key::new(&NAMESPACES, "", key.namespace()))).flatten();
@@ -53,10 +59,23 @@ impl Controller for Namespaces {
             return Plan::none();
         }
         let content = Content::of(view, key.name());
-        if content.held.is_empty() {
-            return finalize(&object);
-        }
+        let failure = now.failure.as_deref().filter(|failure| matches!(failure.verb, "delete" | "ask"));
+        let status = content.status(namespace.status.clone().unwrap_or_default(), failure, Time(now.time));
+        let report = patch::status(&namespace.status, &status).map(|patch| Action::merge_status(&object, patch));
         let mut plan = Plan::none();
+        if content.held.is_empty() {
+            let Some(finalization) = finalize(&object) else { return plan };
+            let purge = purge_aggregated(view, &object);
+            match report.filter(|_| failure.is_some()) {
+                // The report moves the revision that finalization compares, so that is left to the next plan.
+                Some(report) => {
+                    plan.chain([report].into_iter().chain(purge).collect());
+                    plan.requeue(Duration::ZERO);
+                }
+                None => plan.chain(purge.into_iter().chain([finalization]).collect()),
+            }
+            return plan;
+        }
         // Pods first: while one of them runs, what protects it and what it uses stays (KEP-5080).
         let is_pod = |object: &&Arc<Object>| object.key.resource == *PODS;
         let has_pods = content.held.iter().any(|object| is_pod(&object));
@@ -64,14 +83,19 @@ impl Controller for Namespaces {
         for object in next.filter(|object| !object.meta.deleting).take(BURST) {
             plan.push(Action::delete(object));
         }
-        let failure = now.failure.as_deref().filter(|failure| failure.verb == "delete");
-        let status = content.status(namespace.status.clone().unwrap_or_default(), failure, Time(now.time));
-        if let Some(patch) = patch::status(&namespace.status, &status) {
-            plan.push(Action::merge_status(&object, patch));
+        if !has_pods {
+            plan.chain(purge_aggregated(view, &object).into_iter().collect());
         }
+        plan.chain(report.into_iter().collect());
         plan.requeue(AGAIN);
         plan
     }
+}
+
+/// Has the executor delete the namespace's objects on extension API servers. The action fails while any remain.
+fn purge_aggregated(view: &View, namespace: &Object) -> Option<Action> {
+    let question = json!({ "uid": &*namespace.meta.uid });
+    aggregation::is_in_use(view).then(|| Action::Ask { about: namespace.key.clone(), question })
 }
 
 /// What a namespace holds.
@@ -84,7 +108,11 @@ impl Content {
     fn of(view: &View, namespace: &str) -> Self {
         let mut held: Vec<Arc<Object>> = view
             .tables()
-            .flat_map(|(_, table)| table.list(Some(namespace), None))
+            .flat_map(|(resource, table)| {
+                // No client can remove the finalizers of a kind that is not served, so those are not waited for.
+                let served = LazyCell::new(move || definitions::is_served(view, resource));
+                table.list(Some(namespace), None).filter(move |object| !object.meta.deleting || *served)
+            })
             .filter(|object| !object.meta.uid.is_empty())
             .cloned()
             .collect();
@@ -174,31 +202,22 @@ fn set_condition(
 }
 
 /// Removes our finalizer; the last one takes the namespace with it.
-fn finalize(object: &Object) -> Plan {
-    let Ok(mut json) = serde_json::from_slice::<Value>(&object.json) else {
-        return Plan::none();
-    };
+fn finalize(object: &Object) -> Option<Action> {
+    let mut json = serde_json::from_slice::<Value>(&object.json).ok()?;
     let finalizers: Vec<Value> =
         json.list("spec.finalizers").iter().filter(|name| name.as_str() != Some(FINALIZER)).cloned().collect();
     if finalizers.len() == json.list("spec.finalizers").len() {
-        return Plan::none();
+        return None;
     }
     set(&mut json, "spec.finalizers", finalizers);
-    let mut plan = Plan::none();
-    plan.push(Action::Update {
-        key: object.key.clone(),
-        revision: object.revision,
-        object: json,
-        part: Some(Subresource::Finalize),
-    });
-    plan
+    let part = Some(Subresource::Finalize);
+    Some(Action::Update { key: object.key.clone(), revision: object.revision, object: json, part })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::Cluster;
-    use serde_json::json;
 
     fn cluster() -> (Cluster, Key) {
         let mut cluster = Cluster::default();
@@ -297,5 +316,56 @@ mod tests {
         cluster.delete(namespace, None, None);
         cluster.remove(&Key::new(&objects::CONFIG_MAPS, "x", "b"));
         assert_eq!(wants(&cluster), Some(vec![key]));
+    }
+
+    /// An empty namespace that is being deleted.
+    fn terminating() -> (Cluster, Key) {
+        let (mut cluster, key) = cluster();
+        for name in ["a", "b"] {
+            cluster.remove(&Key::new(&objects::CONFIG_MAPS, "x", name));
+        }
+        cluster.delete(cluster.json(&key), None, None);
+        (cluster, key)
+    }
+
+    #[test]
+    fn objects_on_extension_api_servers_are_deleted_before_finalization() {
+        let (mut cluster, key) = terminating();
+        cluster.put(json!({
+            "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": "v1.example.com"},
+            "spec": {"service": {"namespace": "y", "name": "api"}},
+        }));
+        let verbs = |plan: &Plan| -> Vec<Vec<&'static str>> {
+            plan.all_chains().map(|chain| chain.iter().map(Action::verb).collect()).collect()
+        };
+        // The test cluster refuses every `Ask`.
+        assert_eq!(verbs(&cluster.step(&Namespaces, &key)), [["ask", "update"]]);
+        let failure = Failure { verb: "ask", message: "APIService v1.example.com is down".to_owned() };
+        let now = Now { failure: Some(Arc::new(failure)), ..cluster.now() };
+        let plan = Namespaces.plan(&cluster.view(), &key, &now);
+        assert_eq!(verbs(&plan), [["patch", "ask"]]);
+        assert!(plan.to_string().contains("v1.example.com is down"), "{plan}");
+        let cursor = cluster.view().revision();
+        assert_eq!(cluster.execute(&plan.chains[0][0]), Ok(()));
+        let view = cluster.view();
+        let changes = view.changes_after(&NAMESPACES, cursor).into_iter().flatten();
+        let woken: Vec<usize> = changes.map(|change| Namespaces.wants(change, &view).len()).collect();
+        assert_eq!(woken, [0], "the report does not cut the back-off short");
+        assert_eq!(verbs(&Namespaces.plan(&view, &key, &now)), [["ask", "update"]]);
+    }
+
+    #[test]
+    fn finalizers_are_waited_for_only_while_their_kind_is_served() {
+        for served in [true, false] {
+            let (mut cluster, key) = terminating();
+            cluster.put(json!({
+                "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+                "metadata": {"name": "things.example.com"}, "spec": {"versions": [{"name": "v1", "served": served}]},
+            }));
+            let metadata = json!({"name": "t", "namespace": "x", "finalizers": ["example.com/cleanup"]});
+            cluster.put(json!({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": metadata}));
+            cluster.settle(&[&Namespaces]);
+            assert_eq!(cluster.view().get(&key).is_some(), served);
+        }
     }
 }

@@ -6,7 +6,7 @@ use crate::{Action, WorkKey, selector};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use raftsman_api::selector::Selector;
-use raftsman_state::{Change, Object, Resource, View};
+use raftsman_state::{Change, Meta, Object, Resource, View};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -37,10 +37,30 @@ pub fn listed(owners: &[OwnerReference]) -> Option<Value> {
     if owners.is_empty() { Some(Value::Null) } else { serde_json::to_value(owners).ok() }
 }
 
-/// The objects of a resource that the one with this uid controls.
-pub fn controlled<'a>(view: &'a View, uid: &'a str, resource: &'a Resource) -> impl Iterator<Item = &'a Arc<Object>> {
-    let own = view.by_owner(uid).filter(move |object| object.key.resource == *resource);
-    own.filter(move |object| object.meta.controller().is_some_and(|by| *by.uid == *uid))
+/// Whether an owner reference from `namespace` to `owner` is valid: a namespaced object owns only objects of its own namespace.
+/// Anybody can write any uid into a reference, so every lookup by uid must check this.
+pub fn can_own(owner: &Object, namespace: &str) -> bool {
+    owner.key.namespace().is_empty() || owner.key.namespace() == namespace
+}
+
+/// The objects that validly name `owner` as one of their owners.
+pub fn dependents<'a>(view: &'a View, owner: &'a Object) -> impl Iterator<Item = &'a Arc<Object>> {
+    view.by_owner(&owner.meta.uid).filter(move |dependent| can_own(owner, dependent.key.namespace()))
+}
+
+/// The objects of `resource` whose controller is `owner`.
+pub fn controlled<'a>(
+    view: &'a View,
+    owner: &'a Object,
+    resource: &'a Resource,
+) -> impl Iterator<Item = &'a Arc<Object>> {
+    let own = dependents(view, owner).filter(move |object| object.key.resource == *resource);
+    own.filter(move |object| object.meta.controller().is_some_and(|by| by.uid == owner.meta.uid))
+}
+
+/// The controller that `meta` of an object in `namespace` names, if it exists and the reference is valid.
+pub fn controller_of<'a>(view: &'a View, namespace: &str, meta: &Meta) -> Option<&'a Arc<Object>> {
+    view.by_uid(&meta.controller()?.uid).filter(|owner| can_own(owner, namespace))
 }
 
 /// The pods that an owner controls, and the adoptions and releases to carry out before anything follows from them. `fits` is what
@@ -54,7 +74,7 @@ pub fn claim_pods(
 ) -> (Vec<PodObject>, Vec<Action>) {
     let (mut own, mut changes) = (Vec::new(), Vec::new());
     let fits = |object: &Object| selector::matches(selector, object) && fits(object);
-    for object in controlled(view, owner.uid(), &PODS) {
+    for object in controlled(view, &owner.object, &PODS) {
         let Some(pod) = objects::decode::<Pod>(object) else {
             continue;
         };
@@ -87,8 +107,9 @@ pub fn concerned(
         was.meta.labels == change.object.meta.labels && was.meta.owners == change.object.meta.owners
     });
     for object in change.previous.iter().chain([&change.object]) {
-        if let Some(owner) = object.meta.controller() {
-            let owner = view.by_uid(&owner.uid).filter(|owner| owner.key.resource == *resource);
+        if object.meta.controller().is_some() {
+            let owner = controller_of(view, object.key.namespace(), &object.meta);
+            let owner = owner.filter(|owner| owner.key.resource == *resource);
             keys.extend(owner.map(|owner| owner.key.clone()));
         } else if !change.deleted && !is_same {
             let all = view.list(resource, Some(object.key.namespace()));
@@ -99,3 +120,7 @@ pub fn concerned(
     keys.dedup();
     keys
 }
+
+#[cfg(test)]
+#[path = "ownership_tests.rs"]
+mod tests;

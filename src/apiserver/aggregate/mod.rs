@@ -5,10 +5,12 @@ mod ask;
 mod available;
 mod discovery;
 mod pass;
+mod purge;
 mod service;
 
 pub use ask::read_group;
 pub use available::answering;
+pub use purge::purge_namespace;
 pub(crate) use service::ApiService;
 
 use crate::kept::Kept;

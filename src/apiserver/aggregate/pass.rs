@@ -56,7 +56,7 @@ impl ApiService {
     }
 
     /// Sends a request, in this master's name and on the user's behalf.
-    async fn send<B>(
+    pub(super) async fn send<B>(
         &self,
         (api, nodes): (&Api, &NodeClients),
         user: &UserInfo,

@@ -36,6 +36,7 @@ mod placement;
 mod plan;
 mod reserve;
 mod scale;
+mod stored_target;
 mod target;
 mod together;
 mod turns;

@@ -72,7 +72,7 @@ fn scheduled_for(job: &Job) -> Option<Timestamp> {
 
 /// Its CronJob does not know of a Job yet: if the Job went now, it would be made again.
 pub(crate) fn is_unrecorded(view: &View, object: &Object, job: &Job) -> bool {
-    let owner = object.meta.controller().and_then(|owner| view.by_uid(&owner.uid));
+    let owner = ownership::controller_of(view, object.key.namespace(), &object.meta);
     let cron = owner.filter(|owner| owner.key.resource == *CRON_JOBS && !owner.meta.deleting);
     let (Some(time), Some(cron)) = (scheduled_for(job), cron.and_then(|cron| objects::decode::<CronJob>(cron))) else {
         return false;
@@ -115,7 +115,7 @@ impl Controller for CronJobs {
 
 fn plan(work: &mut Work<'_>) {
     work.plan.chain(work.subject.failure(work.now).into_iter().collect());
-    let jobs = ownership::controlled(work.view, work.subject.uid(), &JOBS);
+    let jobs = ownership::controlled(work.view, &work.subject.object, &JOBS);
     let jobs = jobs.filter_map(|object| Some(Run { object: object.clone(), job: objects::decode(object)? }));
     let runs: Vec<Run> = jobs.collect();
     if !work.subject.is_deleting() {

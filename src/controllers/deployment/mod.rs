@@ -59,7 +59,7 @@ impl Controller for Deployments {
         if *resource != *PODS || !sets::recounts(change) {
             return Vec::new();
         }
-        let owner = |object: &Object| view.by_uid(&object.meta.controller()?.uid);
+        let owner = |object: &Object| ownership::controller_of(view, object.key.namespace(), &object.meta);
         let deployment = owner(&change.object).and_then(|set| owner(set));
         let deployment = deployment.filter(|owner| owner.key.resource == *DEPLOYMENTS);
         deployment.map(|owner| owner.key.clone()).into_iter().collect()

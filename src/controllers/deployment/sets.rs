@@ -87,13 +87,13 @@ pub(super) fn claim(work: &mut Work<'_>, selector: &Selector) -> (Sets, Vec<Acti
     let (view, owner) = (work.view, work.subject.object.clone());
     let mut claims = Vec::new();
     let mut found: Vec<Set> = Vec::new();
-    for object in ownership::controlled(view, &owner.meta.uid, &REPLICA_SETS) {
+    for object in ownership::controlled(view, &owner, &REPLICA_SETS) {
         let Some(typed) = objects::decode::<ReplicaSet>(object) else {
             continue;
         };
         if selector::matches(selector, object) {
             let replicas = typed.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
-            let pods = count(work, &object.meta.uid, &typed);
+            let pods = count(work, object, &typed);
             found.push(Set { object: object.clone(), typed, replicas: replicas.into(), pods });
         } else if !owner.meta.deleting {
             claims.extend(ownership::release(object, &typed.metadata, &owner.meta.uid));
@@ -120,7 +120,7 @@ pub(super) fn claim(work: &mut Work<'_>, selector: &Selector) -> (Sets, Vec<Acti
 
 /// The pods that a set controls, by the set's own `minReadySeconds`: those that serve go on doing so when the deployment asks
 /// for more of new ones. The plan comes back when one becomes available by waiting.
-fn count(work: &mut Work<'_>, set: &str, typed: &ReplicaSet) -> Tally {
+fn count(work: &mut Work<'_>, set: &Object, typed: &ReplicaSet) -> Tally {
     let own = ownership::controlled(work.view, set, &PODS);
     let min_ready = typed.spec.as_ref().and_then(|spec| spec.min_ready_seconds).unwrap_or(0);
     let tally = Tally::of(own.filter_map(|object| objects::decode::<Pod>(object)), min_ready, work.now.time);
@@ -172,9 +172,9 @@ pub(super) fn scaled(work: &Work<'_>, name: &str, from: i64, to: i64) -> Action 
     work.subject.event(true, "ScalingReplicaSet", format!("Scaled {way} replica set {name} from {from} to {to}"))
 }
 
-/// A pod of an old set that may still run.
+/// Whether a pod of an old set may still run. A set that has not observed its scale-down may be creating one.
 pub(super) fn old_pods_run(sets: &Sets) -> bool {
-    sets.old.iter().any(|set| set.pods.active + set.pods.terminating > 0)
+    sets.old.iter().any(|set| set.pods.active + set.pods.terminating > 0 || !set.is_observed())
 }
 
 /// Annotations as a patch of metadata.

@@ -439,3 +439,17 @@ fn the_only_pod_that_serves_stays_until_the_new_one_is_available() {
         assert_eq!(world.sets(), sized(&[("1", "v1", 0), ("2", "nowhere", 0), ("3", "v2", 1)]));
     }
 }
+
+#[test]
+fn recreate_waits_for_pods_that_an_old_set_is_still_creating() {
+    let mut object = deployment(1, "v1", json!(1), json!(0));
+    set(&mut object, "spec.strategy", json!({"type": "Recreate"}));
+    let mut world = World::new(object);
+    world.cluster.settle(&[&Deployments]);
+    // The ReplicaSet controller may have planned its first pod by now.
+    world.set_image("v2");
+    world.cluster.settle(&[&Deployments]);
+    assert_eq!(world.sets(), sized(&[("1", "v1", 0)]));
+    world.roll_out();
+    assert_eq!(world.sets(), sized(&[("1", "v1", 0), ("2", "v2", 1)]));
+}

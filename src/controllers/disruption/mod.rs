@@ -43,8 +43,7 @@ fn concerned(change: &Change, view: &View, selected: &Selected) -> Vec<WorkKey> 
         return selected.by(view, change.previous.iter().chain([&change.object]));
     }
     // Of whatever kind it is, it controls pods, or ReplicaSets that do.
-    let controls =
-        || *resource == *DEPLOYMENTS || ownership::controlled(view, &change.object.meta.uid, &PODS).next().is_some();
+    let controls = || *resource == *DEPLOYMENTS || ownership::controlled(view, &change.object, &PODS).next().is_some();
     let size = |object: &Arc<Object>| scale::replicas(view, object);
     let scaled = change.previous.as_ref().is_some_and(|was| controls() && size(was) != size(&change.object));
     if scaled { budgets.map(|budget| budget.key.clone()).collect() } else { Vec::new() }

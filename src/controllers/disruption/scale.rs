@@ -1,6 +1,7 @@
 //! How many pods the controllers of some want.
 
-use crate::objects::REPLICA_SETS;
+use crate::objects::{DEPLOYMENTS, REPLICA_SETS};
+use crate::ownership::controller_of;
 use crate::scale::Scalable;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_state::{Object, View};
@@ -27,11 +28,13 @@ pub(super) fn of(view: &View, pods: &[(Arc<Object>, Arc<Pod>)]) -> Result<(i64, 
         if scales.contains_key(&*by.uid) {
             continue;
         }
-        let direct =
-            view.by_uid(&by.uid).ok_or_else(|| format!("found no controllers for pod {:?}", pod.key.name()))?;
-        // A Deployment says how many there are of all of its ReplicaSets together.
-        let above = direct.meta.controller().filter(|_| direct.key.resource == *REPLICA_SETS);
-        let owner = above.and_then(|above| view.by_uid(&above.uid)).unwrap_or(direct);
+        let namespace = pod.key.namespace();
+        let direct = controller_of(view, namespace, &pod.meta)
+            .ok_or_else(|| format!("found no controllers for pod {:?}", pod.key.name()))?;
+        // A Deployment's scale covers all of its ReplicaSets. Any other owner of a ReplicaSet need not have a scale.
+        let deployment = controller_of(view, namespace, &direct.meta)
+            .filter(|above| direct.key.resource == *REPLICA_SETS && above.key.resource == *DEPLOYMENTS);
+        let owner = deployment.unwrap_or(direct);
         let kind = Scalable::holding(view, &owner.key.resource);
         let kind = kind.ok_or_else(|| format!("found no kind for {}", owner.key.resource))?;
         scales.insert(&*by.uid, (owner.meta.uid.clone(), kind.scale(owner)?.replicas));

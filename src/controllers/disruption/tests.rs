@@ -147,3 +147,30 @@ fn a_disruption_that_did_not_happen_is_taken_back() {
     world.cluster.settle(&[&Disruptions::default()]);
     assert_eq!(world.cluster.json(&pod).list("status.conditions")[1].text("status"), "False");
 }
+
+#[test]
+fn a_replica_set_of_an_operator_is_counted_by_its_own_scale() {
+    let mut world = World::new(json!({"maxUnavailable": 1}));
+    let operator = world.cluster.put(json!({
+        "apiVersion": "example.com/v1", "kind": "App", "metadata": {"name": "web", "namespace": "x"},
+    }));
+    for name in ["web-a", "web-b"] {
+        let owners = owner("App", "web", &json!(&*operator.meta.uid));
+        let key = Key::new(&crate::objects::REPLICA_SETS, "x", name);
+        world.cluster.edit(&key, |replica_set| set(replica_set, "metadata.ownerReferences", owners));
+    }
+    world.cluster.settle(&[&Disruptions::default()]);
+    assert_eq!(world.counts(), [4, 3, 4, 1]);
+}
+
+#[test]
+fn an_owner_in_another_namespace_gives_a_budget_no_scale() {
+    let mut world = World::new(json!({"maxUnavailable": 1}));
+    let foreign = world.cluster.put(json!({
+        "apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "r", "namespace": "y"}, "spec": {"replicas": 50},
+    }));
+    let (pod, owners) = (world.pods()[0].clone(), owner("ReplicaSet", "r", &json!(&*foreign.meta.uid)));
+    world.cluster.edit(&pod, |pod| set(pod, "metadata.ownerReferences", owners));
+    world.cluster.settle(&[&Disruptions::default()]);
+    assert_eq!((world.counts()[0], world.condition().text("reason")), (4, "SyncFailed"));
+}

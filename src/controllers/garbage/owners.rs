@@ -1,7 +1,9 @@
 //! What the references of an object lead to.
 
 use super::FOREGROUND;
-use crate::{Action, objects};
+use crate::aggregation::{self, API_SERVICES};
+use crate::ownership::can_own;
+use crate::{Action, Key, objects};
 use raftsman_api::custom::DEFINES;
 use raftsman_api::kind::kept;
 use raftsman_api::meta::{self, OwnerRef};
@@ -32,15 +34,23 @@ pub(super) enum Found {
 
 pub(super) fn find(view: &View, dependent: &Object, owner: &OwnerRef<'_>) -> Found {
     match view.by_uid(owner.uid) {
-        Some(found) if !found.key.namespace().is_empty() && found.key.namespace() != dependent.key.namespace() => {
-            Found::Elsewhere
-        }
+        // Such a reference is invalid, which is no proof that an owner is gone.
+        Some(found) if dependent.key.namespace().is_empty() && !can_own(found, "") => Found::Solid,
+        Some(found) if !can_own(found, dependent.key.namespace()) => Found::Elsewhere,
         Some(found) if waits(found) => Found::Waiting,
         Some(_) => Found::Solid,
         // Of a kind that is not served here nothing can be said, so it counts as there.
-        None if namespaced(view, owner).is_none() => Found::Solid,
+        None if namespaced(view, owner).is_none() || is_aggregated(view, owner) => Found::Solid,
         None => Found::Gone,
     }
+}
+
+/// Whether an extension API server serves the owner's API version. Its objects are not in this store, even if a CRD
+/// defines the same kind.
+fn is_aggregated(view: &View, owner: &OwnerRef<'_>) -> bool {
+    let Some((group, version)) = owner.api_version.rsplit_once('/') else { return false };
+    let key = Key::new(&API_SERVICES, "", &format!("{version}.{group}"));
+    view.get(&key).is_some_and(|service| aggregation::is_remote(service))
 }
 
 /// Whether objects of the kind that a reference names live in namespaces; `None`: no such kind is served here.

@@ -104,7 +104,7 @@ fn untrack(object: &Object, pod: &Pod, mut metadata: Value) -> Action {
 pub(super) fn claim(work: &Work<'_>, selector: &Selector) -> (Vec<Member>, Vec<Action>) {
     let (mut members, mut changes) = (Vec::new(), Vec::new());
     let uid = work.subject.uid();
-    for object in ownership::controlled(work.view, uid, &PODS) {
+    for object in ownership::controlled(work.view, &work.subject.object, &PODS) {
         let Some(pod) = objects::decode::<Pod>(object) else {
             continue;
         };
@@ -149,7 +149,10 @@ pub(super) fn let_go(view: &View, key: &WorkKey) -> Plan {
     let owner = objects::controller(&pod.metadata);
     let counted = match owner {
         // The job's own key sees to its pods; a controller of another kind knows what it does.
-        Some(owner) if owner.kind == "Job" => view.by_uid(&owner.uid).is_some_and(|owner| owner.key.resource == *JOBS),
+        Some(owner) if owner.kind == "Job" => {
+            let job = ownership::controller_of(view, key.namespace(), &object.meta);
+            job.is_some_and(|job| job.key.resource == *JOBS)
+        }
         Some(_) => true,
         // A job that selects it is about to adopt it.
         None => {

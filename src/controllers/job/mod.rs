@@ -108,8 +108,7 @@ impl Controller for Jobs {
             return Vec::new();
         }
         let mut keys = ownership::concerned(change, view, &JOBS, selects);
-        let owner = change.object.meta.controller();
-        if !change.deleted && owner.is_none_or(|owner| view.by_uid(&owner.uid).is_none()) {
+        if !change.deleted && ownership::controller_of(view, change.key().namespace(), &change.object.meta).is_none() {
             // Nobody may be left to count it.
             keys.push(change.key().clone());
         }
@@ -117,7 +116,7 @@ impl Controller for Jobs {
     }
 
     fn all(&self, view: &View) -> Vec<WorkKey> {
-        let lost = |pod: &&Arc<Object>| pod.meta.controller().is_none_or(|owner| view.by_uid(&owner.uid).is_none());
+        let lost = |pod: &&Arc<Object>| ownership::controller_of(view, pod.key.namespace(), &pod.meta).is_none();
         let orphans = view.list(&PODS, None).filter(lost).map(|pod| pod.key.clone());
         objects::keys(view, &JOBS).into_iter().chain(orphans).collect()
     }

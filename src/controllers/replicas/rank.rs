@@ -2,7 +2,7 @@
 
 use super::Owner;
 use crate::objects::PODS;
-use crate::ownership::PodObject;
+use crate::ownership::{PodObject, dependents};
 use crate::{Now, pods};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -37,9 +37,11 @@ fn related_per_node(view: &View, owner: &Owner, active: &[PodObject]) -> HashMap
     let mut nodes = HashMap::new();
     let mut count = |node: &str| *nodes.entry(node.to_owned()).or_insert(0) += 1;
     active.iter().filter_map(|(_, pod)| pods::node_name(pod)).for_each(&mut count);
+    let namespace = owner.subject.namespace();
     if let Some(controller) = owner.subject.object.meta.controller() {
-        for sibling in view.by_owner(&controller.uid).filter(|sibling| *sibling.meta.uid != *owner.subject.uid()) {
-            for pod in view.by_owner(&sibling.meta.uid).filter(|pod| pod.key.resource == *PODS && !pod.meta.deleting) {
+        let siblings = view.by_owner(&controller.uid).filter(|sibling| sibling.key.namespace() == namespace);
+        for sibling in siblings.filter(|sibling| *sibling.meta.uid != *owner.subject.uid()) {
+            for pod in dependents(view, sibling).filter(|pod| pod.key.resource == *PODS && !pod.meta.deleting) {
                 pod.meta.field("spec.nodeName").filter(|node| !node.is_empty()).into_iter().for_each(&mut count);
             }
         }

@@ -4,8 +4,9 @@ use super::Scheduling;
 use super::adapters::Adapters;
 use raftsman_api::kind::Subresource;
 use raftsman_api::status::Status;
+use raftsman_apiserver::purge_namespace;
 use raftsman_apiserver::write::{Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Target, WriteOptions};
-use raftsman_controllers::objects::AUTOSCALERS;
+use raftsman_controllers::objects::{AUTOSCALERS, NAMESPACES};
 use raftsman_controllers::{Action, ExecuteError, Executor};
 use raftsman_state::Key;
 use serde_json::{Value, json};
@@ -25,7 +26,8 @@ impl ApiExecutor {
         Self { api, term, asked: None }
     }
 
-    /// The same, and it carries questions: the scheduler's to those who have a say, autoscalers' to adapters of metrics.
+    /// The same, and it carries questions: the scheduler's to extenders, autoscalers' to metrics adapters, and the namespace
+    /// controller's to extension API servers.
     #[must_use]
     pub(super) fn asking(self, scheduling: Arc<Scheduling>, adapters: Arc<Adapters>) -> Self {
         Self { asked: Some((scheduling, adapters)), ..self }
@@ -43,9 +45,7 @@ impl ApiExecutor {
     }
 
     fn target(&self, key: &Key, part: Option<Subresource>) -> Result<Target, ExecuteError> {
-        let kinds = self.api.kinds(&self.api.store().view());
-        let target = Target::at(&kinds, key);
-        let target = target.ok_or_else(|| ExecuteError::Refused(format!("{} are not served", key.resource)))?;
+        let target = self.api.stored_target(key).map_err(refused)?;
         Ok(Target { part, ..target })
     }
 
@@ -128,6 +128,10 @@ impl Executor for ApiExecutor {
                 Some((_, adapters)) if about.resource == *AUTOSCALERS => {
                     return adapters.ask(caller.user, about, question);
                 }
+                Some((_, adapters)) if about.resource == *NAMESPACES => {
+                    let uid = question["uid"].as_str().unwrap_or_default();
+                    purge_namespace(&self.api, &adapters.nodes, about.name(), uid).await
+                }
                 Some((scheduling, _)) => return scheduling.ask(about, question).await,
                 None => return Err(ExecuteError::Refused("nobody is there to be asked".to_owned())),
             },
@@ -146,7 +150,7 @@ impl Executor for ApiExecutor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controllers::objects::{CONFIG_MAPS, NAMESPACES};
+    use raftsman_controllers::objects::CONFIG_MAPS;
 
     #[tokio::test]
     async fn a_write_beyond_the_rights_of_a_duty_is_refused() {

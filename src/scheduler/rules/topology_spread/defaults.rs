@@ -5,7 +5,7 @@ use crate::{Demand, Index};
 use k8s_openapi::api::apps::v1::{ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::{ReplicationController, TopologySpreadConstraint};
 use raftsman_api::selector::Selector;
-use raftsman_controllers::objects;
+use raftsman_controllers::{controller_of, objects};
 use std::collections::BTreeMap;
 
 /// The constraints of a pod; none if nothing selects it.
@@ -19,7 +19,7 @@ pub fn of(defaults: &[TopologySpreadConstraint], pod: &Demand, index: &Index) ->
 fn selector(pod: &Demand, index: &Index) -> Option<Selector> {
     let services = index.services.selecting(pod).flat_map(|selector| selector.requirements().iter().cloned());
     let mut requirements: Vec<_> = services.collect();
-    let owner = pod.meta.controller().and_then(|owner| index.view.by_uid(&owner.uid));
+    let owner = controller_of(&index.view, pod.key.namespace(), &pod.meta);
     let own = owner.and_then(|owner| match owner.key.resource {
         ref sets if *sets == *objects::REPLICA_SETS => {
             let set = objects::decode::<ReplicaSet>(owner)?;
