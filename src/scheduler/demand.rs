@@ -8,7 +8,7 @@ use crate::disk::{self, Disk};
 use crate::term::PodTerms;
 use k8s_openapi::api::core::v1::{Affinity, Container, Pod, PodSpec, Toleration};
 use raftsman_api::devices::{self, Source};
-use raftsman_controllers::Key;
+use raftsman_controllers::{Key, pods};
 use raftsman_state::{Meta, Object};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,8 +30,8 @@ pub struct Demand {
     pub generation: i64,
     /// Requests of the whole pod, one `pods` included.
     pub requests: Amounts,
-    /// What it holds beyond them for now.
-    beyond: Amounts,
+    /// See [`resizing`].
+    resizing: Resizing,
     /// The same with an assumption for containers without requests, for scores.
     pub assumed: Amounts,
     /// Ports of the host.
@@ -83,16 +83,14 @@ impl Demand {
     pub fn placed(object: &Object, pod: &Pod) -> Self {
         let spec = pod.spec.clone().unwrap_or_default();
         let containers = spec.containers.iter().chain(sidecars(&spec));
-        let beyond = beyond(pod);
-        let (mut requests, mut assumed) = (requests(&spec, &[]), requests(&spec, &ASSUMED));
-        requests.add(&beyond);
-        assumed.add(&beyond);
+        let resizing = resizing(pod);
+        let (requests, assumed) = (requests(&spec, &resizing, &[]), requests(&spec, &resizing, &ASSUMED));
         Self {
             key: object.key.clone(),
             meta: object.meta.clone(),
             generation: pod.metadata.generation.unwrap_or(0),
             requests,
-            beyond,
+            resizing,
             assumed,
             ports: containers.flat_map(|container| ports(&spec, container)).collect(),
             priority: spec.priority.unwrap_or(0),
@@ -110,7 +108,7 @@ impl Demand {
             meta: self.meta.clone(),
             generation: self.generation,
             requests: self.requests.clone(),
-            beyond: self.beyond.clone(),
+            resizing: self.resizing.clone(),
             assumed: self.assumed.clone(),
             ports: self.ports.clone(),
             priority: self.priority,
@@ -138,28 +136,34 @@ impl Demand {
             && held.uid == meta.uid
             && held.deleting == meta.deleting
             && held.labels == meta.labels
-            && self.beyond == beyond(pod)
+            && self.resizing == resizing(pod)
     }
 }
 
-/// What containers hold beyond their requests: they were given other ones, and their node has not followed yet.
-fn beyond(pod: &Pod) -> Amounts {
-    let mut beyond = Amounts::default();
-    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let statuses = || pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    for container in containers {
-        let held = statuses().find(|held| held.name == container.name).and_then(|held| held.resources.as_ref());
-        let held = held.and_then(|held| held.requests.as_ref());
-        let asked = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
-        if held.is_none() || held == asked {
-            continue;
+/// Effective requests by container name.
+type Resizing = BTreeMap<String, Amounts>;
+
+/// The containers and sidecars that an in-place resize leaves with other requests than their spec's. Each counts with the
+/// largest of what it requests, was allocated and has; a request that the node rejected as infeasible does not count.
+fn resizing(pod: &Pod) -> Resizing {
+    let (Some(spec), Some(status)) = (&pod.spec, &pod.status) else { return Resizing::new() };
+    let infeasible =
+        pods::condition(pod, "PodResizePending").is_some_and(|pending| pending.reason.as_deref() == Some("Infeasible"));
+    let statuses = || [&status.container_statuses, &status.init_container_statuses].into_iter().flatten().flatten();
+    let effective = |container: &Container| {
+        let status = statuses().find(|status| status.name == container.name)?;
+        let actual = status.resources.as_ref()?.requests.as_ref();
+        let allocated = status.allocated_resources.as_ref();
+        let requested = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
+        if actual == requested && allocated.is_none_or(|allocated| Some(allocated) == requested) {
+            return None;
         }
-        let (asked, mut more) = (Amounts::of(asked), Amounts::of(held));
-        more.raise(&asked);
-        more.subtract(&asked);
-        beyond.add(&more);
-    }
-    beyond
+        let mut amounts = Amounts::of(requested.filter(|_| !infeasible));
+        amounts.raise(&Amounts::of(actual));
+        amounts.raise(&Amounts::of(allocated));
+        Some((container.name.clone(), amounts))
+    };
+    spec.containers.iter().chain(sidecars(spec)).filter_map(effective).collect()
 }
 
 impl Choice {
@@ -207,9 +211,9 @@ fn sidecars(spec: &PodSpec) -> impl Iterator<Item = &Container> {
     all.filter(|container| container.restart_policy.as_deref() == Some("Always"))
 }
 
-fn of(container: &Container, assumed: &[(&str, i128)]) -> Amounts {
+fn of(container: &Container, resizing: &Resizing, assumed: &[(&str, i128)]) -> Amounts {
     let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
-    let mut amounts = Amounts::of(requests);
+    let mut amounts = resizing.get(&container.name).cloned().unwrap_or_else(|| Amounts::of(requests));
     for (name, amount) in assumed {
         if amounts.get(name) == 0 {
             amounts.set(name, *amount);
@@ -219,15 +223,15 @@ fn of(container: &Container, assumed: &[(&str, i128)]) -> Amounts {
 }
 
 /// What runs together, or the largest step of initialization, whichever is more; then the overhead (KEP-753).
-fn requests(spec: &PodSpec, assumed: &[(&str, i128)]) -> Amounts {
+fn requests(spec: &PodSpec, resizing: &Resizing, assumed: &[(&str, i128)]) -> Amounts {
     let mut total = Amounts::default();
     for container in &spec.containers {
-        total.add(&of(container, assumed));
+        total.add(&of(container, resizing, assumed));
     }
     let mut running = Amounts::default();
     let mut most = Amounts::default();
     for container in spec.init_containers.iter().flatten() {
-        let amounts = of(container, assumed);
+        let amounts = of(container, resizing, assumed);
         let mut step = running.clone();
         step.add(&amounts);
         if container.restart_policy.as_deref() == Some("Always") {

@@ -241,7 +241,9 @@ impl Planning<'_> {
             return self.refuse(&object, &pod, &demand, (why, by, preemption));
         }
         let outside = Outside { nodes: !judges.is_empty(), victims: !preempting.is_empty(), said: said.as_ref() };
-        let known = self.refused.iter().find(|(other, _)| !outside.nodes && asks_the_same(other, &demand));
+        // The room that is reserved for a nominated pod is closed to others: their refusal says nothing about it.
+        let reusable = !outside.nodes && index.nomination(key).is_none();
+        let known = self.refused.iter().find(|(other, _)| reusable && asks_the_same(other, &demand));
         let decision = known.map(|(_, decision)| decision.clone());
         match decision.unwrap_or_else(|| self.row.schedule(scheduler, index, &demand, outside)) {
             // It stays ready: the next plan is made when this one is carried out, and finds the answer.

@@ -22,6 +22,8 @@ mod panel;
 mod pending;
 mod preemption;
 mod reasons;
+#[cfg(test)]
+mod reservation_tests;
 mod row;
 mod rules;
 mod scheduler;
