@@ -7,6 +7,7 @@ mod events;
 mod exec;
 mod forward;
 mod logs;
+mod node_channel;
 mod nodes;
 mod place;
 mod proxy;

@@ -1,11 +1,12 @@
 //! Connections to the nodes' own service, kept for the next request.
 
+use super::node_channel::NodeChannel;
 use parking_lot::Mutex;
 use raftsman_proto::v1::agent_client::AgentClient;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 /// What a master shows to nodes, and whom it trusts, all PEM.
 #[derive(Clone)]
@@ -24,7 +25,7 @@ pub struct NodeClients {
     tls: Option<NodeTls>,
     /// By what it speaks for users, if that is another.
     speaker: Option<NodeTls>,
-    channels: Mutex<HashMap<SocketAddr, Channel>>,
+    channels: Mutex<HashMap<SocketAddr, NodeChannel>>,
 }
 
 /// A node that accepts a connection and then hangs would keep it for ever.
@@ -59,7 +60,7 @@ impl NodeClients {
     ///
     /// # Errors
     /// The certificates cannot be used.
-    pub fn agent(&self, address: SocketAddr) -> Result<AgentClient<Channel>, tonic::transport::Error> {
+    pub(crate) fn agent(&self, address: SocketAddr) -> Result<AgentClient<NodeChannel>, tonic::transport::Error> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(&address) {
             return Ok(AgentClient::new(channel.clone()));
@@ -77,7 +78,7 @@ impl NodeClients {
                 .timeout(HANDSHAKE);
             endpoint = endpoint.tls_config(config)?;
         }
-        let channel = endpoint.connect_lazy();
+        let channel = NodeChannel::new(endpoint);
         if channels.len() >= MOST {
             channels.clear();
         }

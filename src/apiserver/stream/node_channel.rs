@@ -1,0 +1,157 @@
+//! A gRPC channel to a node that checks its connection before use.
+//!
+//! A node that loses power or its network closes nothing, so the connection looks healthy until a request fails on it. Streams
+//! such as exec cannot be sent again; a probe can, and so it goes first.
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use http::header::CONTENT_TYPE;
+use http::{Request, Response};
+use std::error::Error;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::transport::{Channel, Endpoint};
+use tower::{BoxError, Service, ServiceExt as _};
+
+/// A connection that was checked this recently is used without a probe.
+const TRUST_PERIOD: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// No node implements this method. `Unimplemented` proves as well as any response that the connection works.
+const PROBE_PATH: &str = "/raftsman.v1.Agent/Probe";
+
+/// Clones share one connection.
+#[derive(Clone)]
+pub(crate) struct NodeChannel(Arc<Shared>);
+
+struct Shared {
+    endpoint: Endpoint,
+    /// When the last check ended, and its result.
+    checked: Mutex<Option<(Instant, Result<Channel, String>)>>,
+}
+
+impl NodeChannel {
+    /// Connects on first use.
+    pub(super) fn new(endpoint: Endpoint) -> Self {
+        Self(Arc::new(Shared { endpoint, checked: Mutex::new(None) }))
+    }
+}
+
+impl Shared {
+    async fn connection(&self) -> Result<Channel, String> {
+        let requested = Instant::now();
+        let mut checked = self.checked.lock().await;
+        let alive = match &*checked {
+            Some((at, Ok(channel))) if at.elapsed() < TRUST_PERIOD => return Ok(channel.clone()),
+            // Requests that waited for one attempt share its failure, so a dead node costs them one timeout and not one each.
+            Some((at, Err(error))) if *at > requested => return Err(error.clone()),
+            Some((_, Ok(channel))) => responds(channel.clone()).await.then(|| channel.clone()),
+            Some((_, Err(_))) | None => None,
+        };
+        let result = match alive {
+            Some(channel) => Ok(channel),
+            None => {
+                // Should this request be cancelled while it connects, the next one must not probe again.
+                *checked = None;
+                self.endpoint.connect().await.map_err(|error| root_cause(&error))
+            }
+        };
+        *checked = Some((Instant::now(), result.clone()));
+        result
+    }
+}
+
+async fn responds(channel: Channel) -> bool {
+    let Ok(probe) = Request::post(PROBE_PATH).header(CONTENT_TYPE, "application/grpc").body(Body::empty()) else {
+        return false;
+    };
+    matches!(timeout(PROBE_TIMEOUT, channel.oneshot(probe)).await, Ok(Ok(_)))
+}
+
+/// "Connection refused" rather than the "transport error" that wraps it.
+fn root_cause(error: &(dyn Error + 'static)) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
+}
+
+impl Service<Request<Body>> for NodeChannel {
+    type Response = Response<Body>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<Response<Body>, BoxError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let shared = self.0.clone();
+        async move {
+            let channel = shared.connection().await.map_err(Status::unavailable)?;
+            Ok::<_, BoxError>(channel.oneshot(request).await?)
+        }
+        .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::stream::NodeClients;
+    use hyper_util::rt::{TokioExecutor, TokioIo};
+    use raftsman_proto::v1::MetricsRequest;
+    use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+    use tokio::net::{TcpListener, TcpSocket};
+    use tokio_util::sync::CancellationToken;
+    use tonic::Code;
+
+    /// Responds `NotFound` to everything. As after a power cut, a connection from an earlier boot breaks only when it is used.
+    async fn node(listener: TcpListener, boot: Arc<AtomicUsize>, connections: Arc<AtomicUsize>) {
+        while let Ok((stream, _)) = listener.accept().await {
+            connections.fetch_add(1, SeqCst);
+            let (boot, opened_in, reset) = (boot.clone(), boot.load(SeqCst), CancellationToken::new());
+            let broken = reset.clone();
+            let service = hyper::service::service_fn(move |_: Request<hyper::body::Incoming>| {
+                let (is_stale, reset) = (boot.load(SeqCst) != opened_in, reset.clone());
+                async move {
+                    if is_stale {
+                        reset.cancel();
+                        std::future::pending::<()>().await;
+                    }
+                    let response = Response::builder().header(CONTENT_TYPE, "application/grpc");
+                    response.header("grpc-status", "5").body(String::new())
+                }
+            });
+            let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+            tokio::spawn(broken.run_until_cancelled_owned(builder.serve_connection(TokioIo::new(stream), service)));
+        }
+    }
+
+    async fn idle() {
+        tokio::time::pause();
+        tokio::time::advance(TRUST_PERIOD).await;
+        tokio::time::resume();
+    }
+
+    #[tokio::test]
+    async fn the_first_request_after_a_node_returns_reaches_it() {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let (address, clients) = (socket.local_addr().unwrap(), NodeClients::plain());
+        let request = async || clients.agent(address).unwrap().metrics(MetricsRequest {}).await.unwrap_err();
+        let down = request().await;
+        assert!(down.code() == Code::Unavailable && down.message().contains("refused"), "{down}");
+
+        let (boot, connections) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        tokio::spawn(node(socket.listen(8).unwrap(), boot.clone(), connections.clone()));
+        assert_eq!(request().await.code(), Code::NotFound);
+        idle().await;
+        assert_eq!((request().await.code(), connections.load(SeqCst)), (Code::NotFound, 1));
+        boot.fetch_add(1, SeqCst);
+        idle().await;
+        assert_eq!((request().await.code(), connections.load(SeqCst)), (Code::NotFound, 2));
+    }
+}
