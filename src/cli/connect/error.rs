@@ -80,6 +80,11 @@ impl Failure {
         }
     }
 
+    /// Whether the master works, but cannot reach the node that the request is for.
+    pub fn is_node_unreachable(&self) -> bool {
+        self.code() == Some(503) && names_unreachable_node(&self.message())
+    }
+
     /// What was at the path is there no more.
     pub(crate) fn gone(path: &str) -> Self {
         let message = format!("what was at {path} is gone");
@@ -127,6 +132,11 @@ fn status_text(status: &Value) -> String {
     text
 }
 
+/// Whether the message of a 503 is a master's report that it cannot reach a node.
+pub(super) fn names_unreachable_node(message: &str) -> bool {
+    message.starts_with("node ") && message.contains(" cannot be reached")
+}
+
 fn hint(reason: &str, message: &str) -> Option<&'static str> {
     match reason {
         "Unauthorized" => {
@@ -138,6 +148,9 @@ fn hint(reason: &str, message: &str) -> Option<&'static str> {
             Some("Someone else has changed it meanwhile: read it again and repeat.")
         }
         "AlreadyExists" => Some("`raftsman apply` changes what exists."),
+        "ServiceUnavailable" if names_unreachable_node(message) => {
+            Some("Is the node up? `raftsman get nodes` shows its state.")
+        }
         "Timeout" | "ServiceUnavailable" => Some("Do the masters have a majority? `raftsman status` shows it."),
         _ => None,
     }

@@ -3,7 +3,7 @@
 //! A request that was never sent (no connection) goes on whatever it is. One that was sent and got no answer goes on only if
 //! repeating it does no harm; otherwise the caller gets [`ConnectError::Unknown`].
 
-use crate::connect::error::{ConnectError, exit_text};
+use crate::connect::error::{ConnectError, exit_text, names_unreachable_node};
 use crate::connect::unanswered::Unanswered;
 use crate::kubeconfig::Access;
 use bytes::Bytes;
@@ -20,6 +20,8 @@ use tower::{BoxError, Service};
 
 /// How often all masters are tried before we give up.
 const ROUNDS: u32 = 3;
+/// A node that so many masters cannot reach is taken to be down. Each attempt may cost a connect timeout.
+const NODE_ATTEMPTS: u32 = 2;
 const PAUSE: Duration = Duration::from_millis(300);
 /// Until the head of an answer to something that may be repeated.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -223,6 +225,7 @@ impl Masters {
         let repeatable = is_repeatable(&parts.method, &parts.headers);
         let mut tried: Vec<String> = Vec::new();
         let mut refusal = None;
+        let mut node_attempts = 0;
         // Where and why an attempt that may have been carried out got no answer.
         let mut lost: Option<(usize, String)> = None;
         for round in 0..ROUNDS {
@@ -246,6 +249,11 @@ impl Masters {
                         // It lives, but cannot: another one may.
                         if repeatable && is_elsewhere(answer.status()) && known > 1 {
                             tried.push(format!("{}: {}", self.name(at), answer.status()));
+                            let (answer, blames_node) = inspect(answer).await;
+                            node_attempts += u32::from(blames_node);
+                            if node_attempts == NODE_ATTEMPTS {
+                                return Ok(answer);
+                            }
                             refusal = Some(answer);
                             continue;
                         }
@@ -320,6 +328,14 @@ fn is_repeatable(method: &Method, headers: &http::HeaderMap) -> bool {
 /// This master cannot now; another one may.
 fn is_elsewhere(status: StatusCode) -> bool {
     matches!(status, StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE)
+}
+
+/// Buffers an error response, and tells whether it reports an unreachable node rather than a problem of the master.
+async fn inspect(response: Response<Body>) -> (Response<Body>, bool) {
+    let (head, body) = response.into_parts();
+    let body = tokio::time::timeout(PROBE, body.collect_bytes()).await.ok().and_then(Result::ok).unwrap_or_default();
+    let status: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+    (Response::from_parts(head, Body::from(body)), status["message"].as_str().is_some_and(names_unreachable_node))
 }
 
 /// The connection was never made.

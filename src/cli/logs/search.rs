@@ -1,6 +1,6 @@
 //! Logs of whatever fits: of a namespace or of the whole cluster, by labels, by node, and only lines that match.
 
-use crate::connect::Cluster;
+use crate::connect::{Cluster, Failure};
 use crate::logs::LogsOptions;
 use crate::logs::arrivals::Arrivals;
 use crate::logs::follow::{Follower, running};
@@ -10,12 +10,18 @@ use futures::future::{FutureExt as _, LocalBoxFuture};
 use futures::stream::{self, FuturesUnordered, StreamExt as _};
 use jiff::Timestamp;
 use serde_json::Value;
-use std::collections::HashSet;
+use std::cell::Cell;
+use std::collections::{BTreeMap, HashSet};
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
 
-/// Logs that are read at a time.
-const AT_ONCE: usize = 16;
+/// Nodes that are read at a time. Each has its own limit, so that one that is down takes no turns from the others.
+const CONCURRENT_NODES: usize = 16;
+const CONCURRENT_LOGS_PER_NODE: usize = 8;
+/// When nothing has arrived for this long, the lines found so far are printed without waiting for the silent nodes.
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A master may go down while it sends one.
 const ATTEMPTS: usize = 3;
 
@@ -30,25 +36,80 @@ pub(super) async fn run(cluster: &Cluster, options: &LogsOptions) -> anyhow::Res
         eprintln!("No pods found");
     }
     let mut finish = Finish::default();
-    print(&find(cluster, options, &pods, &mut finish).await);
+    find(cluster, options, &pods, print, |error| finish.error(&error)).await;
     Ok(finish.code())
 }
 
-/// The lines that are wanted of all these pods, in the order of their times.
-pub(super) async fn find(cluster: &Cluster, options: &LogsOptions, pods: &[Value], finish: &mut Finish) -> Vec<Line> {
-    let mut all = Vec::new();
-    let sources = pods.iter().flat_map(|pod| started(pod, options).into_iter().map(move |container| (pod, container)));
-    let mut logs =
-        stream::iter(sources).map(|(pod, container)| lines(cluster, options, pod, container)).buffer_unordered(AT_ONCE);
-    while let Some(log) = logs.next().await {
-        match log {
-            Ok(lines) => all.extend(lines),
-            Err(error) => finish.error(&error),
+/// Passes the wanted lines of these pods to `emit`, sorted by time. Lines of a node that stalls follow in a later batch.
+pub(super) async fn find(
+    cluster: &Cluster,
+    options: &LogsOptions,
+    pods: &[Value],
+    mut emit: impl FnMut(&[Line]),
+    report: impl FnMut(anyhow::Error),
+) {
+    let mut by_node: BTreeMap<&str, Vec<(&Value, String)>> = BTreeMap::new();
+    for pod in pods {
+        let containers = started(pod, options).into_iter().map(|container| (pod, container));
+        by_node.entry(pod["spec"]["nodeName"].as_str().unwrap_or_default()).or_default().extend(containers);
+    }
+    let search = Search { cluster, options, last_progress: Cell::new(Instant::now()) };
+    let mut nodes =
+        stream::iter(by_node).map(|(node, sources)| search.node(node, sources)).buffer_unordered(CONCURRENT_NODES);
+    let mut flush = |found: &mut Vec<Line>| {
+        // Lines of one container keep their order, whatever its clock did.
+        found.sort_by(|a, b| (a.time, &a.label).cmp(&(b.time, &b.label)));
+        emit(found);
+        found.clear();
+    };
+    let (mut found, mut errors) = (Vec::new(), Vec::new());
+    loop {
+        tokio::select! {
+            next = nodes.next() => {
+                let Some((lines, failed)) = next else { break };
+                found.extend(lines);
+                errors.extend(failed);
+            }
+            () = sleep_until(search.last_progress.get() + STALL_TIMEOUT), if !found.is_empty() => {
+                if search.last_progress.get().elapsed() >= STALL_TIMEOUT {
+                    flush(&mut found);
+                }
+            }
         }
     }
-    // Lines of one container keep their order, whatever its clock did.
-    all.sort_by(|a, b| (a.time, &a.label).cmp(&(b.time, &b.label)));
-    all
+    flush(&mut found);
+    // Last, where they do not scroll out of sight.
+    errors.into_iter().for_each(report);
+}
+
+/// What the concurrent reads of one search share.
+struct Search<'a> {
+    cluster: &'a Cluster,
+    options: &'a LogsOptions,
+    /// When a response or a line last arrived.
+    last_progress: Cell<Instant>,
+}
+
+impl Search<'_> {
+    /// Reads the logs of one node, and gives up on all of them once the node turns out to be unreachable.
+    async fn node(&self, node: &str, sources: Vec<(&Value, String)>) -> (Vec<Line>, Vec<anyhow::Error>) {
+        let (total, mut unread) = (sources.len(), sources.len());
+        let logs = stream::iter(sources).map(|(pod, container)| lines(self, pod, container));
+        let mut logs = logs.buffer_unordered(CONCURRENT_LOGS_PER_NODE);
+        let (mut found, mut errors) = (Vec::new(), Vec::new());
+        while let Some(log) = logs.next().await {
+            match log {
+                Ok(lines) => found.extend(lines),
+                Err(error) if error.downcast_ref().is_some_and(Failure::is_node_unreachable) => {
+                    errors.push(error.context(format!("{unread} of the {total} logs on node {node} were not read")));
+                    break;
+                }
+                Err(error) => errors.push(error),
+            }
+            unread -= 1;
+        }
+        (found, errors)
+    }
 }
 
 /// A line that was found.
@@ -101,12 +162,13 @@ fn statuses(pod: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// The lines of one container that are wanted.
-async fn lines(cluster: &Cluster, options: &LogsOptions, pod: &Value, container: String) -> anyhow::Result<Vec<Line>> {
+async fn lines(search: &Search<'_>, pod: &Value, container: String) -> anyhow::Result<Vec<Line>> {
+    let (cluster, options) = (search.cluster, search.options);
     let label = label(pod, options, &container);
     let path = Follower::new(cluster, options, pod, container).path();
     let mut attempt = 1;
     loop {
-        match read(cluster, options, &path, &label).await {
+        match read(search, &path, &label).await {
             Err(Broken::Midway(_)) if attempt < ATTEMPTS => attempt += 1,
             Err(Broken::Midway(error) | Broken::Refused(error)) => return Err(error).context(label.trim().to_owned()),
             Ok(found) => return Ok(found),
@@ -126,15 +188,18 @@ enum Broken {
     Refused(anyhow::Error),
 }
 
-async fn read(cluster: &Cluster, options: &LogsOptions, path: &str, label: &str) -> Result<Vec<Line>, Broken> {
+async fn read(search: &Search<'_>, path: &str, label: &str) -> Result<Vec<Line>, Broken> {
+    let (cluster, options) = (search.cluster, search.options);
     let mut lines = match cluster.lines(path, "*/*").await {
         Ok(lines) => lines,
         // The pod has gone since it was listed.
         Err(error) if error.code() == Some(404) => return Ok(Vec::new()),
         Err(error) => return Err(Broken::Refused(error.into())),
     };
+    search.last_progress.set(Instant::now());
     let (mut found, mut time, mut left) = (Vec::new(), Timestamp::MIN, options.limit());
     while let Some(line) = lines.next().await.map_err(|reason| Broken::Midway(anyhow::Error::msg(reason)))? {
+        search.last_progress.set(Instant::now());
         let split = line.iter().position(|byte| *byte == b' ').unwrap_or(line.len());
         let said = line.get(..split).and_then(|said| std::str::from_utf8(said).ok()?.parse().ok());
         time = said.unwrap_or(time);

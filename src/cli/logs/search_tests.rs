@@ -3,8 +3,7 @@
 use crate::connect::fake::{Answer, Fake};
 use crate::logs::LogsOptions;
 use crate::logs::arrivals::Arrivals;
-use crate::logs::search::find;
-use crate::output::Finish;
+use crate::logs::search::{self, find};
 use clap::Parser;
 use serde_json::{Value, json};
 
@@ -49,12 +48,68 @@ async fn found(line: &str) -> (String, bool, Vec<String>) {
         })
         .await;
     let cluster = fake.cluster(&[server.address]).await;
-    let mut finish = Finish::default();
     let pods = [pod("a", "web"), pod("b", "db"), pod("b", "lost")];
-    let lines = find(&cluster, &options(line), &pods, &mut finish).await;
-    let text = lines.iter().map(|line| format!("{}{}", line.label, String::from_utf8_lossy(&line.text))).collect();
+    let (mut text, mut clean) = (String::new(), true);
+    find(&cluster, &options(line), &pods, |lines| text.push_str(&joined(lines)), |_| clean = false).await;
     let asked = server.asked.lock().unwrap().clone();
-    (text, finish.is_clean(), asked)
+    (text, clean, asked)
+}
+
+fn joined(lines: &[search::Line]) -> String {
+    lines.iter().map(|line| format!("{}{}", line.label, String::from_utf8_lossy(&line.text))).collect()
+}
+
+/// The pod `live` on n1, and twenty pods on n2 before it.
+fn pods_on_two_nodes() -> Vec<Value> {
+    let on = |node: &str, name: &str| {
+        let mut pod = pod("a", name);
+        pod["spec"] = json!({"nodeName": node});
+        pod
+    };
+    (0..20).map(|number| on("n2", &format!("lost-{number}"))).chain([on("n1", "live")]).collect()
+}
+
+fn master(lost: Answer) -> impl Fn(&str) -> Answer + Send + Sync + 'static {
+    move |line| {
+        if line.contains("/pods/lost-") {
+            lost.clone()
+        } else {
+            Answer::Json(200, "2026-01-01T00:00:01Z hit\n".to_owned())
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_unreachable_node_is_named_once_and_not_asked_through_every_master() {
+    let message = "node n2 (192.0.2.2:6445) cannot be reached: Connection refused";
+    let status = json!({"kind": "Status", "code": 503, "reason": "ServiceUnavailable", "message": message});
+    let fake = Fake::new();
+    let mut servers = Vec::new();
+    for _ in 0..3 {
+        servers.push(fake.server(master(Answer::Json(503, status.to_string()))).await);
+    }
+    let cluster = fake.cluster(&servers.iter().map(|server| server.address).collect::<Vec<_>>()).await;
+    let (mut text, mut errors) = (String::new(), Vec::new());
+    let report = |error: anyhow::Error| errors.push(crate::output::whole(&error));
+    find(&cluster, &options("-A"), &pods_on_two_nodes(), |lines| text.push_str(&joined(lines)), report).await;
+    assert_eq!((text.as_str(), errors.len()), ("[a/live/main] hit\n", 1), "{errors:?}");
+    assert!(errors[0].starts_with("20 of the 20 logs on node n2") && !errors[0].contains("majority"), "{errors:?}");
+    let asked = servers.iter().flat_map(|server| server.asked.lock().unwrap().clone());
+    assert!(asked.filter(|line| line.contains("/pods/lost-")).count() <= 16, "eight logs at two masters");
+}
+
+#[tokio::test]
+async fn lines_of_live_nodes_do_not_wait_for_a_silent_node() {
+    let fake = Fake::new();
+    let server = fake.server(master(Answer::Open(String::new()))).await;
+    let cluster = fake.cluster(&[server.address]).await;
+    let (options, pods) = (options("-A"), pods_on_two_nodes());
+    let (sender, mut batches) = tokio::sync::mpsc::unbounded_channel();
+    let first = tokio::select! {
+        () = find(&cluster, &options, &pods, |lines| sender.send(joined(lines)).unwrap(), drop) => None,
+        batch = batches.recv() => batch,
+    };
+    assert_eq!(first.as_deref(), Some("[a/live/main] hit\n"));
 }
 
 #[tokio::test]
