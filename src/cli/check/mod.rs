@@ -33,8 +33,8 @@ pub struct CheckOptions {
     /// An image with busybox' sh, httpd, wget and nc
     #[arg(long, default_value = "busybox:latest", value_name = "IMAGE")]
     image: String,
-    /// What pods are to reach outside the cluster by TCP; "none" leaves it out
-    #[arg(long, default_value = "1.1.1.1:443", value_name = "HOST:PORT")]
+    /// Also check that pods reach this address outside the cluster by TCP; "none" contacts nothing outside
+    #[arg(long, default_value = "none", value_name = "HOST:PORT")]
     egress: Egress,
     /// How long the pods may take to start: 30s, 1m
     #[arg(long, default_value = "60s", value_name = "DURATION", value_parser = timeout)]
@@ -78,5 +78,25 @@ async fn check(cluster: &Cluster, bed: &Bed, options: &CheckOptions, nodes: &[pl
     outcomes.extend(vip::from_here(cluster, vip).await);
     let (text, well) = report::report(nodes, &outcomes);
     crate::out!("{text}");
+    if options.egress == Egress::None {
+        crate::outln!("skipped pod to the outside (--egress HOST:PORT checks it)");
+    }
     Ok(well)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        options: CheckOptions,
+    }
+
+    #[test]
+    fn nothing_outside_the_cluster_is_contacted_by_default() {
+        assert_eq!(Line::parse_from(["check"]).options.egress, Egress::None);
+    }
 }

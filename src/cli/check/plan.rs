@@ -125,7 +125,7 @@ impl Topic {
             }
             Self::Egress => {
                 "Does the node itself reach it? Then packets leave with pods' addresses: is the node's masquerade rule there \
-                 (`nft list table ip raftsman`)? In a closed network say --egress HOST:PORT of something that is there."
+                 (`nft list table ip raftsman`)? Does the address given to --egress accept connections?"
             }
         }
     }
