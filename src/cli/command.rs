@@ -87,7 +87,7 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Backup(options) => backup::run(&options).await,
         Command::Pki(command) => pki::run(command).await,
         Command::Completion(options) => {
-            crate::out!("{}", completion::script(&options.shell.to_string(), "raftsman")?);
+            crate::output::write_verbatim(&completion::script(&options.shell.to_string(), "raftsman")?);
             Ok(ExitCode::SUCCESS)
         }
     };

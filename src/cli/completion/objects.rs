@@ -76,7 +76,9 @@ impl Wanted {
 async fn listed(cluster: &Cluster, resource: &Resource) -> Result<Vec<String>, Failure> {
     let list = cluster.read(&resource.collection(Some(cluster.namespace()))).await?;
     let items = list["items"].as_array().into_iter().flatten();
-    Ok(items.filter_map(|item: &Value| item["metadata"]["name"].as_str().map(str::to_owned)).collect())
+    let names = items.filter_map(|item: &Value| item["metadata"]["name"].as_str());
+    // Some kinds, such as roles, allow control characters in names, and the shell would print them.
+    Ok(names.filter(|name| !name.contains(char::is_control)).map(str::to_owned).collect())
 }
 
 #[cfg(test)]

@@ -66,7 +66,7 @@ impl Editor {
                     if wrong.is_some() && rest == text {
                         bail!("Edit cancelled, no valid changes were saved: {error}\n{}", keep(file));
                     }
-                    eprintln!("error: {error}");
+                    eprintln!("error: {}", crate::output::escape(&error.to_string()));
                     (text, wrong) = (rest, Some(error.to_string()));
                 }
             }

@@ -1,7 +1,7 @@
 //! Tables as the server sends them (meta/v1 Table), with the columns that the flags ask for.
 
 use crate::get::command::GetOptions;
-use crate::output::{columns, padded};
+use crate::output::{columns, escape, first_line, padded};
 use crate::resources::Resource;
 use serde_json::{Value, json};
 
@@ -128,7 +128,7 @@ impl Printer {
 
 fn text(value: &Value) -> String {
     match value {
-        Value::String(text) => text.clone(),
+        Value::String(text) => escape(&first_line(text)).into_owned(),
         Value::Null => String::new(),
         other => other.to_string(),
     }

@@ -49,3 +49,11 @@ fn an_empty_table_prints_nothing() {
     let empty = json!({"columnDefinitions": [{"name": "Name"}], "rows": []});
     assert_eq!(printed("pods", &[empty]), "");
 }
+
+#[test]
+fn a_cell_can_neither_drive_the_terminal_nor_forge_a_row() {
+    let columns = json!([{"name": "Message"}, {"name": "Age"}]);
+    let rows = json!([{"cells": ["a\x1b[31m\nforged", "1s"]}]);
+    let table = json!({"kind": "Table", "columnDefinitions": columns, "rows": rows});
+    assert_eq!(printed("events --no-headers", &[table]), "a^[[31m...   1s\n");
+}

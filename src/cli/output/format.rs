@@ -1,7 +1,7 @@
 //! `-o`: how objects are printed.
 
 use crate::get::{Columns, Template};
-use crate::output::GoTemplate;
+use crate::output::{GoTemplate, escape, write_verbatim};
 use crate::yaml;
 use serde_json::{Value, json};
 use std::str::FromStr;
@@ -111,8 +111,7 @@ impl Objects {
     /// # Errors
     /// The format is not for objects, or its template not for this one.
     pub fn print(&mut self, value: &Value, qualified: &str) -> anyhow::Result<()> {
-        let text = self.text(value, qualified)?;
-        crate::out!("{text}");
+        write_verbatim(&self.text(value, qualified)?);
         Ok(())
     }
 
@@ -122,7 +121,7 @@ impl Objects {
     /// # Errors
     /// As of [`Self::print`].
     pub fn print_all(&mut self, objects: Vec<(String, Value)>, single: bool, metadata: Value) -> anyhow::Result<()> {
-        crate::out!("{}", self.text_of_all(objects, single, metadata)?);
+        write_verbatim(&self.text_of_all(objects, single, metadata)?);
         Ok(())
     }
 
@@ -152,7 +151,7 @@ impl Objects {
             Format::Yaml => {
                 format!("{}{}", if first { "" } else { "---\n" }, yaml::write(&shown()))
             }
-            Format::Name => format!("{qualified}\n"),
+            Format::Name => format!("{}\n", escape(qualified)),
             Format::JsonPath(template) => template.fill(value),
             Format::JsonPathAsJson(template) => format!("{}\n", serde_json::to_string_pretty(&template.all(value))?),
             Format::GoTemplate(template) => template.fill(value, self.strict)?,
@@ -196,6 +195,18 @@ mod tests {
         assert_eq!(text("name", two()), "pod/a\npod/b\n");
         assert_eq!(text("custom-columns=N:.metadata.name", two()), "N\na\nb\n");
         assert_eq!(text("yaml", two()[..1].to_vec()), "metadata:\n  name: a\n");
+    }
+
+    #[test]
+    fn only_templates_print_control_characters_verbatim() {
+        let text = |format: &str| {
+            let mut objects = Objects::new(format.parse().unwrap(), false, false);
+            objects.text(&json!({"note": "a\x1b[31m"}), "role/a\x1b[31m").unwrap()
+        };
+        for format in ["name", "custom-columns=N:.note", "json", "yaml"] {
+            assert!(!text(format).contains('\x1b'), "{format}");
+        }
+        assert_eq!(text("jsonpath={.note}"), "a\x1b[31m");
     }
 
     fn shown(format: &str, managed: bool) -> String {

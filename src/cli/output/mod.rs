@@ -3,6 +3,7 @@
 mod format;
 mod go_template;
 mod printing;
+mod terminal;
 pub mod warnings;
 
 use std::io::Write as _;
@@ -10,8 +11,10 @@ use std::io::Write as _;
 pub use format::{Format, Objects};
 pub use go_template::GoTemplate;
 pub use printing::Printing;
+pub use terminal::{escape, first_line};
 
-/// `print!` for a command's output: when nobody reads it any more (`raftsman get pods | head`), the program ends without a word.
+/// `print!` for a command's output. Control characters are escaped, and the process exits quietly when the reader has gone
+/// (`raftsman get pods | head`).
 #[macro_export]
 macro_rules! out {
     ($($text:tt)*) => { $crate::output::write(format_args!($($text)*)) };
@@ -29,8 +32,13 @@ const CLOSED_PIPE: i32 = 141;
 
 /// Prints to standard output; see [`out!`].
 pub fn write(text: std::fmt::Arguments<'_>) {
+    write_verbatim(&escape(&text.to_string()));
+}
+
+/// Prints data that a program reads, such as a template's result, without escaping it.
+pub fn write_verbatim(text: &str) {
     let mut out = std::io::stdout().lock();
-    if let Err(error) = out.write_fmt(text).and_then(|()| out.flush()) {
+    if let Err(error) = out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         cannot_print(&error);
     }
 }
@@ -49,7 +57,7 @@ pub fn columns<R: AsRef<[String]>>(rows: &[R]) -> String {
     let mut widths: Vec<usize> = Vec::new();
     for row in rows {
         for (at, cell) in row.as_ref().iter().enumerate() {
-            let width = cell.chars().count();
+            let width = escape(cell).chars().count();
             match widths.get_mut(at) {
                 Some(widest) => *widest = (*widest).max(width),
                 None => widths.push(width),
@@ -67,7 +75,8 @@ pub fn columns<R: AsRef<[String]>>(rows: &[R]) -> String {
 pub fn padded(cells: &[String], widths: &[usize]) -> String {
     let mut line = String::new();
     for (at, cell) in cells.iter().enumerate() {
-        line.push_str(cell);
+        let cell = escape(cell);
+        line.push_str(&cell);
         if at + 1 < cells.len() {
             let width = widths.get(at).copied().unwrap_or_default();
             line.push_str(&" ".repeat(width.saturating_sub(cell.chars().count()) + 3));
@@ -78,7 +87,7 @@ pub fn padded(cells: &[String], widths: &[usize]) -> String {
     line
 }
 
-/// An error with its causes, none of them twice: some name theirs themselves.
+/// An error with its causes, none of them twice, and escaped for a terminal.
 pub fn whole(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {
@@ -87,7 +96,7 @@ pub fn whole(error: &anyhow::Error) -> String {
             text.push_str(&cause);
         }
     }
-    text
+    escape(&text).into_owned()
 }
 
 /// Says on standard error what was wrong; what a server said stands as kubectl would print it.
@@ -130,5 +139,10 @@ mod tests {
         let named = anyhow::Error::new(cause()).context("write a: no room").context("backup");
         assert_eq!(whole(&named), "backup: write a: no room");
         assert_eq!(whole(&anyhow::Error::new(cause()).context("write a")), "write a: no room");
+    }
+
+    #[test]
+    fn errors_carry_no_escape_sequences() {
+        assert_eq!(whole(&anyhow::anyhow!("denied: \x1b]0;title")), "denied: ^[]0;title");
     }
 }

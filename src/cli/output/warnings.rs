@@ -9,7 +9,7 @@ static ARE_ERRORS: AtomicBool = AtomicBool::new(false);
 /// Says it.
 pub fn warn(text: &str) {
     SAID.fetch_add(1, Ordering::Relaxed);
-    eprintln!("Warning: {text}");
+    eprintln!("Warning: {}", super::escape(text));
 }
 
 /// A command that was warned fails at its end (`--warnings-as-errors`).
