@@ -5,7 +5,7 @@ use crate::flags::{DryRun, timeout};
 use crate::kubeconfig::Target;
 use crate::manifest::Sources;
 use crate::output::{Finish, Printing};
-use crate::resources::{Catalog, Named, Resource, named_in, parse_arguments, query};
+use crate::resources::{Catalog, Named, Resource, is_selective, named_in, parse_arguments, query};
 use anyhow::bail;
 use clap::Args;
 use http::Method;
@@ -109,7 +109,7 @@ fn check(options: &ScaleOptions) -> anyhow::Result<()> {
 /// The names of all that are meant, where none is named.
 async fn listed(cluster: &Cluster, options: &ScaleOptions, named: &Named) -> anyhow::Result<Vec<String>> {
     let plural = &named.resource.plural;
-    if !options.all && options.selector.is_none() {
+    if !options.all && !is_selective(options.selector.as_deref()) {
         bail!("say which {plural}: `raftsman scale {plural}/NAME --replicas N`, -l SELECTOR, or --all");
     }
     let query = query(&[("labelSelector", options.selector.clone())]);
@@ -252,6 +252,7 @@ mod tests {
             "two stay two"
         );
         assert!(scaled("deployments --replicas=3").await.0.is_err());
+        assert!(scaled("deployments --selector= --replicas=0").await.0.is_err(), "an empty selector is not --all");
         assert!(scaled("pod/a --replicas=3").await.0.unwrap_err().to_string().contains("cannot be scaled"));
     }
 

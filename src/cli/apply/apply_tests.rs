@@ -109,7 +109,7 @@ async fn an_immutable_field_is_changed_by_force_only() {
     let (code, asked) = applied(&fake, &server, "-l x=z --force").await;
     assert_eq!(code.unwrap(), ExitCode::SUCCESS);
     let verbs: Vec<&str> = asked[1..].iter().map(|line| line.split(' ').next().unwrap()).collect();
-    assert_eq!(verbs, ["PATCH", "DELETE", "POST"]);
+    assert_eq!(verbs, ["PATCH", "POST", "DELETE", "POST"]);
     let bodies = server.bodies.lock().unwrap();
     let uids: Vec<&str> = bodies.iter().filter_map(|body| body["preconditions"]["uid"].as_str()).collect();
     assert_eq!(uids, ["u"], "no successor of the object is deleted");
@@ -134,4 +134,48 @@ async fn what_somebody_else_has_changed_is_not_undone_where_that_is_refused() {
         let (code, _) = applied(&fake, &server, "-l x=z").await;
         assert_eq!(code.unwrap(), ExitCode::SUCCESS, "{label}");
     }
+}
+
+#[tokio::test]
+async fn force_loses_no_object_to_a_manifest_that_cannot_be_created() {
+    // Rejected by the trial, or only by the real request.
+    for (trial, verbs) in [(422, &["PATCH", "POST"][..]), (409, &["PATCH", "POST", "DELETE", "POST", "POST"])] {
+        let fake = Fake::new();
+        let gone = AtomicBool::new(false);
+        let server = fake
+            .server(move |line| {
+                let status = |code: u16| {
+                    Answer::Json(code, json!({"kind": "Status", "code": code, "reason": "Invalid"}).to_string())
+                };
+                let object =
+                    json!({"metadata": {"name": "a", "uid": "u", "resourceVersion": "7"}, "data": {"k": "old"}});
+                match line.split(' ').next().unwrap() {
+                    _ if catalog(line).is_some() => catalog(line).unwrap(),
+                    "POST" if line.contains("dryRun") => status(trial),
+                    "PATCH" | "POST" if line.contains("fieldManager") => status(422),
+                    "GET" if gone.load(Ordering::Relaxed) => status(404),
+                    verb => {
+                        gone.fetch_or(verb == "DELETE", Ordering::Relaxed);
+                        Answer::Json(200, object.to_string())
+                    }
+                }
+            })
+            .await;
+        let (code, asked) = applied(&fake, &server, "-l x=z --force").await;
+        assert_eq!(code.unwrap(), ExitCode::FAILURE);
+        assert_eq!(asked.iter().map(|line| line.split(' ').next().unwrap()).collect::<Vec<_>>(), verbs);
+        let restored = json!({"metadata": {"name": "a"}, "data": {"k": "old"}});
+        assert_eq!(server.bodies.lock().unwrap().last() == Some(&restored), trial == 409);
+    }
+}
+
+#[tokio::test]
+async fn the_last_annotation_is_removed_when_the_manifest_drops_it() {
+    let fake = Fake::new();
+    let note = json!({"metadata": {"name": "a", "annotations": {"old": "1"}}}).to_string();
+    let live = json!({"metadata": {"name": "a", "annotations": {"old": "1", super::LAST_APPLIED: note}}}).to_string();
+    let server = fake.server(move |line| catalog(line).unwrap_or(Answer::Json(200, live.clone()))).await;
+    assert_eq!(applied(&fake, &server, "-l x=z").await.0.unwrap(), ExitCode::SUCCESS);
+    let bodies = server.bodies.lock().unwrap();
+    assert_eq!(bodies[0]["metadata"]["annotations"].get("old"), Some(&serde_json::Value::Null));
 }

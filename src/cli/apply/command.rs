@@ -3,7 +3,7 @@
 use crate::apply::conflict::conflicts;
 use crate::apply::merge::{LAST_APPLIED, shape, three_way};
 use crate::connect::{Cluster, Failure};
-use crate::delete::{uid_of, until_gone};
+use crate::delete::until_gone;
 use crate::flags::{Cascade, DryRun, Validate, delete_options, timeout};
 use crate::kubeconfig::Target;
 use crate::manifest::{self, Document, Sources};
@@ -225,7 +225,7 @@ async fn apply(
                 tokio::time::sleep(std::time::Duration::from_millis(50 * u64::from(attempt))).await;
             }
             "Invalid" | "Conflict" if options.force => {
-                let value = change.anew().await?;
+                let value = change.anew(error).await?;
                 return Ok(Outcome { object, done: "configured", value });
             }
             _ => return Err(error),
@@ -273,7 +273,12 @@ impl Change<'_> {
         let note = live["metadata"]["annotations"][LAST_APPLIED].as_str();
         let last: Value = note.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         let shape = shape(&self.resource.group, &self.resource.version, &self.resource.kind);
-        let mut patch = three_way(&last, &live, self.now, shape);
+        // The annotations always hold the note, so they cannot be removed as a whole: each must be named in the patch.
+        let mut now = self.now.clone();
+        if now["metadata"]["annotations"].is_null() {
+            now["metadata"]["annotations"] = json!({});
+        }
+        let mut patch = three_way(&last, &live, &now, shape);
         if !self.options.overwrite {
             let fields = conflicts(&last, &live, self.now, shape);
             if !fields.is_empty() {
@@ -292,25 +297,56 @@ impl Change<'_> {
             if shape.is_some() { "application/strategic-merge-patch+json" } else { "application/merge-patch+json" };
         let path = format!("{}{}", self.path, query(&parameters(self.options)));
         let changed = self.cluster.write(Method::PATCH, &path, kind, &patch).await?;
-        let same = changed["metadata"]["resourceVersion"] == live["metadata"]["resourceVersion"];
+        let same = match self.options.dry_run {
+            // A dry run never moves the version.
+            DryRun::Server => changed == live,
+            _ => changed["metadata"]["resourceVersion"] == live["metadata"]["resourceVersion"],
+        };
         Ok((if same { "unchanged" } else { "configured" }, changed))
     }
 
     async fn make(&self) -> Result<Value, Failure> {
-        let collection = self.resource.collection(Some(self.namespace));
-        let path = format!("{collection}{}", query(&parameters(self.options)));
-        self.cluster.write(Method::POST, &path, "application/json", &with_note(self.now)).await
+        self.post(&with_note(self.now), &parameters(self.options)).await
     }
 
-    /// Deletes the object and makes it again.
-    async fn anew(&self) -> anyhow::Result<Value> {
+    async fn post(&self, object: &Value, parameters: &[(&str, Option<String>)]) -> Result<Value, Failure> {
+        let path = format!("{}{}", self.resource.collection(Some(self.namespace)), query(parameters));
+        self.cluster.write(Method::POST, &path, "application/json", object).await
+    }
+
+    /// Deletes the object and creates it again, after the server has rejected the update with `rejection`. A manifest that is
+    /// invalid in itself deletes nothing, and if creation fails all the same, the previous object is put back.
+    async fn anew(&self, rejection: anyhow::Error) -> anyhow::Result<Value> {
         let Self { cluster, options, path, .. } = *self;
+        let previous = match cluster.read(path).await {
+            Err(error) if error.code() == Some(404) => return Err(rejection),
+            found => found?,
+        };
+        // The server validates first, so a valid manifest fails this trial with AlreadyExists.
+        let trial = [("fieldValidation", options.validate.parameter()), ("dryRun", DryRun::Server.parameter())];
+        if let Err(error) = self.post(&with_note(self.now), &trial).await
+            && matches!(error.code(), Some(400 | 422))
+        {
+            return Err(error).context("nothing was deleted");
+        }
         let grace = (options.grace_period >= 0).then_some(options.grace_period);
-        let uid = uid_of(cluster, path).await?;
-        let body = delete_options(options.cascade, grace, true, false, uid.as_deref());
+        let uid = previous["metadata"]["uid"].as_str();
+        let body = delete_options(options.cascade, grace, true, false, uid);
         cluster.write(Method::DELETE, path, "application/json", &body).await?;
-        until_gone(cluster, path, uid.as_deref(), path, options.timeout).await?;
-        Ok(self.make().await?)
+        until_gone(cluster, path, uid, path, options.timeout).await?;
+        let error = match self.make().await {
+            Ok(made) => return Ok(made),
+            Err(error) => error,
+        };
+        let mut restored = previous.clone();
+        if let Some(metadata) = restored["metadata"].as_object_mut() {
+            metadata.retain(|field, _| !matches!(field.as_str(), "uid" | "resourceVersion"));
+        }
+        let outcome = match self.post(&restored, &[]).await {
+            Ok(_) => "the previous object was deleted and has been created again".to_owned(),
+            Err(second) => format!("the previous object was deleted and could not be restored ({})", second.message()),
+        };
+        Err(error).context(outcome)
     }
 }
 

@@ -87,6 +87,9 @@ async fn from_manifests(options: &CreateOptions, printer: &mut Printer<'_>) -> a
         );
     }
     if let Some(path) = &options.raw {
+        if options.dry_run != DryRun::None {
+            bail!("--raw sends the path as it is: add ?dryRun=All to it instead of --dry-run");
+        }
         return raw::send(&options.target, Method::POST, path, &options.sources).await;
     }
     let documents = manifest::read_selected(&options.sources, options.selector.as_deref())?;

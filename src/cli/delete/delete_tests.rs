@@ -184,3 +184,38 @@ async fn a_path_is_deleted_as_it_is() {
     }
     assert!(run(&options("--raw /api -f a -f b")).await.unwrap_err().to_string().contains("one -f"));
 }
+
+#[tokio::test]
+async fn an_empty_name_or_selector_and_a_raw_dry_run_delete_nothing() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "{apiVersion: v1, kind: Pod, metadata: {generateName: job-}}").unwrap();
+    let path = "/api/v1/namespaces/default/pods/a";
+    let mut harmful = Vec::new();
+    for words in [
+        &["pod", ""][..],
+        &["pod", "a", ""],
+        &["pod/.."],
+        &["pods", "-l", ""],
+        &["pods", "--field-selector", " "],
+        &["-f", file.path().to_str().unwrap()],
+        &["--raw", path, "--dry-run=server"],
+        &["--raw", path, "--cascade=orphan"],
+    ] {
+        let fake = Fake::new();
+        let server = pods(&fake).await;
+        let mut options = Line::try_parse_from(["delete", "--wait=false"].iter().chain(words)).unwrap().options;
+        options.target = fake.target(&[server.address]);
+        let succeeded = run(&options).await.is_ok_and(|code| code == ExitCode::SUCCESS);
+        if succeeded || server.asked.lock().unwrap().iter().any(|line| line.starts_with("DELETE")) {
+            harmful.push(words.join(" "));
+        }
+    }
+    assert!(harmful.is_empty(), "{harmful:?}");
+}
+
+#[tokio::test]
+async fn a_namespace_stays_in_its_path_segment() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "{apiVersion: v1, kind: Pod, metadata: {name: a, namespace: 'prod?'}}").unwrap();
+    assert_eq!(deleted(&format!("-f {}", file.path().display())).await, ["DELETE /api/v1/namespaces/prod%3F/pods/a"]);
+}

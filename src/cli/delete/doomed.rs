@@ -26,7 +26,7 @@ pub(super) async fn doomed(
     } else {
         parse_arguments(catalog, &options.what)?
     };
-    let chosen = options.selector.is_some() || options.field_selector.is_some() || options.all;
+    let chosen = options.is_selective() || options.all;
     let mut all = Vec::new();
     for named in asked {
         let named_ones = !named.names.is_empty();

@@ -11,7 +11,7 @@ use crate::kubeconfig::Target;
 use crate::manifest::Sources;
 use crate::output::Finish;
 use crate::raw;
-use crate::resources::Catalog;
+use crate::resources::{Catalog, is_selective};
 use anyhow::bail;
 use clap::Args;
 use doomed::{Doomed, doomed};
@@ -21,7 +21,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 pub(crate) use gone::until_gone;
-pub(crate) use one::uid_of;
+use one::uid_of;
 
 /// `raftsman delete`.
 #[derive(Debug, Args)]
@@ -80,9 +80,20 @@ pub struct DeleteOptions {
     raw: Option<String>,
 }
 
+impl DeleteOptions {
+    fn is_selective(&self) -> bool {
+        is_selective(self.selector.as_deref()) || is_selective(self.field_selector.as_deref())
+    }
+}
+
 /// Deletes, and waits.
 pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
     if let Some(path) = &options.raw {
+        if options.dry_run != DryRun::None || options.cascade != Cascade::Background {
+            bail!(
+                "--raw sends the path as it is: add ?dryRun=All or ?propagationPolicy=... to it instead of --dry-run or --cascade"
+            );
+        }
         return raw::send(&options.target, Method::DELETE, path, &options.sources).await;
     }
     check(options)?;
@@ -95,6 +106,9 @@ pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
     let catalog = Catalog::fetch(&cluster).await?;
     let mut finish = Finish::default();
     let mut doomed = doomed(&cluster, &catalog, options, &mut finish).await?;
+    if options.target.namespace().is_some() && doomed.iter().any(|one| !one.resource.namespaced) {
+        eprintln!("Warning: deleting cluster-scoped resources, not scoped to the provided namespace");
+    }
     if options.interactive {
         doomed = confirm::seen(&cluster, doomed, options.ignore_not_found, &mut finish).await?;
     }
@@ -135,7 +149,7 @@ pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
 
 /// What contradicts itself.
 fn check(options: &DeleteOptions) -> anyhow::Result<()> {
-    let some = options.selector.is_some() || options.field_selector.is_some();
+    let some = options.is_selective();
     if !options.sources.given() && options.what.is_empty() {
         bail!("say what to delete: TYPE NAME, TYPE -l SELECTOR, TYPE --all, or -f FILE");
     }

@@ -4,7 +4,7 @@ mod discovery;
 mod naming;
 
 pub use discovery::Catalog;
-pub use naming::{Named, named_in, parse_arguments};
+pub use naming::{Named, is_selective, named_in, parse_arguments};
 
 /// A resource that the server serves.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -52,7 +52,7 @@ impl Resource {
         };
         match namespace {
             Some(namespace) if self.namespaced => {
-                format!("{root}/namespaces/{namespace}/{}", self.plural)
+                format!("{root}/namespaces/{}/{}", escape(namespace), self.plural)
             }
             _ => format!("{root}/{}", self.plural),
         }

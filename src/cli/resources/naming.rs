@@ -6,7 +6,7 @@ use crate::kubeconfig::Target;
 use crate::manifest::{self, Sources};
 use crate::output::Finish;
 use crate::resources::{Catalog, Resource};
-use anyhow::bail;
+use anyhow::{Context, bail};
 
 /// A type, and the names asked for; all of them when empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +43,8 @@ pub fn named_in(
         let found = document.map_err(anyhow::Error::from).and_then(|document| {
             let resource = catalog.of_kind(&document.api_version, &document.kind)?.clone();
             let namespace = Some(namespace_of(cluster, target, &document)?);
+            check_name(&document.name)
+                .with_context(|| format!("{}, {}: metadata.name", document.place, document.kind))?;
             Ok(Named { resource, names: vec![document.name], namespace })
         });
         match found {
@@ -58,6 +60,20 @@ pub fn named_in(
     Ok(all)
 }
 
+/// Rejects names whose path is not an object's: with an empty one, a DELETE would hit the whole collection.
+fn check_name(name: &str) -> anyhow::Result<()> {
+    match name {
+        "" => bail!("resource name may not be empty"),
+        "." | ".." => bail!("resource name may not be {name:?}"),
+        _ => Ok(()),
+    }
+}
+
+/// Whether `-l` or `--field-selector` narrows anything. A blank one, as from an unset shell variable, must not stand for `--all`.
+pub fn is_selective(selector: Option<&str>) -> bool {
+    selector.is_some_and(|selector| selector.contains(|character: char| !character.is_whitespace() && character != ','))
+}
+
 /// Reads the arguments of `get`, `describe`, `delete`, ….
 pub fn parse_arguments(catalog: &Catalog, arguments: &[String]) -> anyhow::Result<Vec<Named>> {
     let Some(first) = arguments.first() else {
@@ -69,6 +85,7 @@ pub fn parse_arguments(catalog: &Catalog, arguments: &[String]) -> anyhow::Resul
         for argument in arguments {
             match argument.split_once('/') {
                 Some((word, name)) if !name.is_empty() && !name.contains('/') => {
+                    check_name(name)?;
                     let resource = catalog.find(word)?.clone();
                     match named.last_mut().filter(|last| last.resource == resource) {
                         Some(last) => last.names.push(name.to_owned()),
@@ -91,6 +108,7 @@ pub fn parse_arguments(catalog: &Catalog, arguments: &[String]) -> anyhow::Resul
     if let Some(odd) = arguments[1..].iter().find(|name| name.contains('/')) {
         bail!("{odd:?}: write either `TYPE NAME...` or `TYPE/NAME...`");
     }
+    arguments[1..].iter().try_for_each(|name| check_name(name))?;
     if arguments.len() > 1 && named.len() > 1 {
         bail!("names go with one type only; use TYPE/NAME for several types");
     }
