@@ -34,6 +34,8 @@ pub(crate) fn client(host: &RegistryHost, plain: bool) -> Result<Client, String>
         .user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(READ_TIMEOUT)
+        // The session follows them itself: reqwest restores `Authorization` on a second hop within another host.
+        .redirect(reqwest::redirect::Policy::none())
         .tls_certs_only(trusted)
         .tls_danger_accept_invalid_certs(host.skip_verify);
     if let (Some(certificate), Some(key)) = (&host.cert_file, &host.key_file) {

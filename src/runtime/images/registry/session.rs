@@ -7,9 +7,11 @@ use super::login::Login;
 use super::route::Endpoint;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_RANGE, HeaderValue, RANGE};
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_RANGE, HeaderValue, LOCATION, RANGE};
 use reqwest::{Client, Method, Response, StatusCode};
 use serde::Deserialize;
+use std::collections::HashMap;
+use url::{Origin, Url};
 
 /// What is understood here, and may be an image.
 const MANIFESTS: &str = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, \
@@ -18,6 +20,7 @@ const MANIFESTS: &str = "application/vnd.oci.image.index.v1+json, application/vn
 const MOST_MANIFEST: usize = 4 << 20;
 const MOST_CONFIG: usize = 16 << 20;
 const MOST_TOKEN: usize = 1 << 20;
+const MAX_REDIRECTS: usize = 10;
 const DIGEST: &str = "docker-content-digest";
 
 /// A host with what it was shown.
@@ -26,7 +29,8 @@ pub(crate) struct Session {
     pub(crate) endpoint: Endpoint,
     /// In whose name. `None`: in nobody's.
     pub(crate) candidate: Option<Candidate>,
-    authorization: Mutex<Option<HeaderValue>>,
+    /// `Authorization` headers; each is sent only to the origin that asked for it.
+    authorization: Mutex<HashMap<Origin, HeaderValue>>,
 }
 
 /// Content that is coming.
@@ -108,18 +112,43 @@ impl Session {
         Ok(Body { from, answer, host })
     }
 
-    /// Asks, and shows what is wanted to be seen if the host says so.
+    /// Sends a request and follows its redirects.
     async fn ask(&self, method: Method, what: &str, from: u64) -> Result<Response, Failure> {
-        let shown = self.authorization.lock().clone();
-        let answer = self.send(&method, what, from, shown.as_ref()).await?;
+        let host = &self.endpoint.host;
+        let mut url = Url::parse(&self.endpoint.url(what)).map_err(|error| Failure::new(host, error))?;
+        let registry = url.origin();
+        for _ in 0..=MAX_REDIRECTS {
+            // The credentials are the registry's: any other host is asked anonymously.
+            let own = self.candidate.as_ref().filter(|_| url.origin() == registry);
+            let login = own.map(|candidate| candidate.login.clone()).unwrap_or_default();
+            let response = self.authenticated(&method, &url, &login, what, from).await?;
+            match redirect_target(&response) {
+                Some(next) => url = next,
+                None => return Ok(response),
+            }
+        }
+        Err(Failure::new(host, "too many redirects"))
+    }
+
+    /// Sends one request, and again with credentials if the host demands them.
+    async fn authenticated(
+        &self,
+        method: &Method,
+        url: &Url,
+        login: &Login,
+        what: &str,
+        from: u64,
+    ) -> Result<Response, Failure> {
+        let shown = self.authorization.lock().get(&url.origin()).cloned();
+        let answer = self.send(method, url, what, from, shown.as_ref()).await?;
         if answer.status() != StatusCode::UNAUTHORIZED {
             return Ok(answer);
         }
-        match self.authorize(challenges(answer.headers())).await? {
+        match self.authorize(login, challenges(answer.headers()), url).await? {
             // Tokens end: a new one may do.
             Some(new) if shown.as_ref() != Some(&new) => {
-                *self.authorization.lock() = Some(new.clone());
-                self.send(&method, what, from, Some(&new)).await
+                self.authorization.lock().insert(url.origin(), new.clone());
+                self.send(method, url, what, from, Some(&new)).await
             }
             _ => Ok(answer),
         }
@@ -128,11 +157,12 @@ impl Session {
     async fn send(
         &self,
         method: &Method,
+        url: &Url,
         what: &str,
         from: u64,
         authorization: Option<&HeaderValue>,
     ) -> Result<Response, Failure> {
-        let mut request = self.http.request(method.clone(), self.endpoint.url(what));
+        let mut request = self.http.request(method.clone(), url.clone());
         if what.starts_with("manifests/") {
             request = request.header(ACCEPT, MANIFESTS);
         }
@@ -140,22 +170,25 @@ impl Session {
             request = request.header(RANGE, format!("bytes={from}-"));
         }
         if let Some(authorization) = authorization {
-            // It stays behind where the host sends us elsewhere.
             request = request.header(AUTHORIZATION, authorization.clone());
         }
         request.send().await.map_err(|error| Failure::broken(&self.endpoint.host, error))
     }
 
     /// What to show, by what the host wants. `None`: there is nothing that it could want.
-    async fn authorize(&self, wanted: Vec<Challenge>) -> Result<Option<HeaderValue>, Failure> {
-        let login = self.candidate.as_ref().map(|candidate| candidate.login.clone()).unwrap_or_default();
+    async fn authorize(
+        &self,
+        login: &Login,
+        wanted: Vec<Challenge>,
+        url: &Url,
+    ) -> Result<Option<HeaderValue>, Failure> {
         let value = if !login.registry_token.is_empty() {
             format!("Bearer {}", login.registry_token)
         } else {
             match wanted.into_iter().next() {
                 Some(Challenge::Bearer { realm, service, scope }) => {
-                    let scope = scope.unwrap_or_else(|| format!("repository:{}:pull", self.endpoint.repository));
-                    format!("Bearer {}", self.token(&login, &realm, service, &scope).await?)
+                    let scope = scope.unwrap_or_else(|| format!("repository:{}:pull", self.repository_at(url)));
+                    format!("Bearer {}", self.token(login, &realm, service, &scope).await?)
                 }
                 Some(Challenge::Basic) if !login.username.is_empty() => login.basic(),
                 _ => return Ok(None),
@@ -167,30 +200,47 @@ impl Session {
         Ok(Some(value))
     }
 
+    /// The repository's name at `url`, which may differ after a redirect.
+    fn repository_at<'a>(&'a self, url: &'a Url) -> &'a str {
+        let redirected = !url.as_str().starts_with(&self.endpoint.base);
+        let named = url.path().strip_prefix("/v2/").and_then(|path| path.rsplitn(3, '/').nth(2));
+        named.filter(|_| redirected).unwrap_or(&self.endpoint.repository)
+    }
+
     /// A token for the repository (distribution-spec, "token authentication").
     async fn token(&self, login: &Login, realm: &str, service: Option<String>, scope: &str) -> Result<String, Failure> {
         let failed = |why: String| Failure::new(&self.endpoint.host, format!("asks for a token of {realm:?}: {why}"));
-        let address = url::Url::parse(realm).map_err(|error| failed(error.to_string()))?;
+        let address = Url::parse(realm).map_err(|error| failed(error.to_string()))?;
         if !login.is_empty() && address.scheme() != "https" && !self.endpoint.is_plain() {
             return Err(failed("credentials are sent over https only".to_owned()));
         }
         let host = address.host_str().unwrap_or_default().to_owned();
         let mut fields = vec![("scope", scope)];
         fields.extend(service.as_deref().map(|service| ("service", service)));
-        let request = if !login.identity_token.is_empty() {
+        let refreshes = !login.identity_token.is_empty();
+        let logs_in = !refreshes && !login.username.is_empty();
+        if refreshes {
             fields.extend([
                 ("grant_type", "refresh_token"),
                 ("client_id", "raftsman"),
                 ("refresh_token", login.identity_token.as_str()),
             ]);
-            self.http.post(address).form(&fields)
-        } else if !login.username.is_empty() {
+        } else if logs_in {
             fields.push(("account", login.username.as_str()));
-            self.http.get(address).query(&fields).header(AUTHORIZATION, login.basic())
-        } else {
-            self.http.get(address).query(&fields)
+        }
+        let realm_origin = address.origin();
+        let request = |url: Url| match url.origin() == realm_origin {
+            true if refreshes => self.http.post(url).form(&fields),
+            true if logs_in => self.http.get(url).header(AUTHORIZATION, login.basic()),
+            _ => self.http.get(url),
         };
-        let answer = request.send().await.map_err(|error| Failure::broken(&host, error))?;
+        let broken = |error| Failure::broken(&host, error);
+        let first = if refreshes { request(address) } else { request(address).query(&fields) };
+        let mut answer = first.send().await.map_err(broken)?;
+        for _ in 0..MAX_REDIRECTS {
+            let Some(next) = redirect_target(&answer) else { break };
+            answer = request(next).send().await.map_err(broken)?;
+        }
         if !answer.status().is_success() {
             return Err(refusal(&host, answer).await);
         }
@@ -198,4 +248,9 @@ impl Session {
         let token = token.and_then(|given| given.token.or(given.access_token)).filter(|token| !token.is_empty());
         token.ok_or_else(|| failed("it gave none".to_owned()))
     }
+}
+
+fn redirect_target(response: &Response) -> Option<Url> {
+    let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection())?;
+    response.url().join(std::str::from_utf8(location.as_bytes()).ok()?).ok()
 }

@@ -166,3 +166,17 @@ async fn layers_are_fetched_side_by_side() {
     pull.await.expect("one layer waits for the other").unwrap();
     assert_eq!(registry.blobs(), 3, "none was given up and asked for again");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn credentials_do_not_follow_redirects() {
+    // A CDN, and a registry that issues its own tokens.
+    for door in [Door::Open, Door::Anonymous] {
+        let other = private(door);
+        let manners = Manners { door: Door::Token, redirect: Some(other.address), ..Manners::default() };
+        let registry = Registry::serving(busybox(), manners);
+        let directory = tempfile::tempdir().unwrap();
+        store(directory.path()).pull(&registry.image(), &[secret("default/good", &registry, GOOD)]).await.unwrap();
+        assert!(other.blobs() > 0 && registry.asked("Bearer good") > 0);
+        assert_eq!([other.asked("Bearer good"), other.asked("Basic"), registry.asked("Bearer public")], [0; 3]);
+    }
+}

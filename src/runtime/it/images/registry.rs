@@ -14,6 +14,8 @@ pub enum Door {
     Password,
     /// Whoever has a token, which `me:secret` and the identity token `me` get here too.
     Token,
+    /// Whoever has a token, which everybody gets.
+    Anonymous,
 }
 
 /// What it does.
@@ -23,13 +25,15 @@ pub struct Manners {
     pub cut: Option<usize>,
     /// No layer is sent before so many are asked for.
     pub together: Option<Barrier>,
+    /// Content is redirected to this host, which redirects once more to itself.
+    pub redirect: Option<SocketAddr>,
     pub host: &'static str,
     pub tls: Option<Arc<rustls::ServerConfig>>,
 }
 
 impl Default for Manners {
     fn default() -> Self {
-        Self { door: Door::Open, cut: None, together: None, host: "127.0.0.1", tls: None }
+        Self { door: Door::Open, cut: None, together: None, redirect: None, host: "127.0.0.1", tls: None }
     }
 }
 
@@ -37,7 +41,7 @@ struct Content {
     image: Image,
     manners: Manners,
     address: SocketAddr,
-    /// Method, path and where in the content it is to begin.
+    /// Method, path, where in the content it is to begin, and `Authorization`.
     asked: Mutex<Vec<String>>,
 }
 
@@ -142,7 +146,7 @@ impl Content {
     fn serve(&self, stream: impl Read + Write) {
         let mut stream = BufReader::new(stream);
         while let Some(request) = read(&mut stream) {
-            let asked = format!("{} {} {}", request.method, request.path, request.from);
+            let asked = format!("{} {} {} {}", request.method, request.path, request.from, request.authorization);
             self.asked.lock().unwrap().push(asked);
             let layer = request.path.contains("/blobs/") && !request.path.contains(&self.image.config_digest);
             if let Some(others) = self.manners.together.as_ref().filter(|_| layer) {
@@ -167,6 +171,7 @@ impl Content {
             Door::Open => true,
             Door::Password => request.authorization == PASSWORD,
             Door::Token => request.authorization == "Bearer good",
+            Door::Anonymous => request.authorization == "Bearer public",
         }
     }
 
@@ -174,6 +179,13 @@ impl Content {
         let refusal = |code: &str, message: &str| {
             format!(r#"{{"errors":[{{"code":"{code}","message":"{message}"}}]}}"#).into_bytes()
         };
+        let redirect = |to: String| ("307 Temporary Redirect", format!("Location: {to}\r\n"), Vec::new());
+        if let Some(path) = request.path.strip_prefix("/edge") {
+            return redirect(path.to_owned());
+        }
+        if request.path.starts_with("/token") && self.manners.door == Door::Anonymous {
+            return ("200 OK", String::new(), br#"{"token":"public"}"#.to_vec());
+        }
         if request.path.starts_with("/token") {
             let known = request.authorization == PASSWORD || request.body.contains("refresh_token=me");
             let scoped = request.path.contains("scope=repository%3Alibrary%2Fbb%3Apull")
@@ -185,11 +197,16 @@ impl Content {
         }
         if !self.lets_in(request) {
             let challenge = match self.manners.door {
-                Door::Token => format!("Bearer realm=\"http://{}/token\",service=\"test\"", self.address),
+                Door::Token | Door::Anonymous => {
+                    format!("Bearer realm=\"http://{}/token\",service=\"test\"", self.address)
+                }
                 _ => "Basic realm=\"test\"".to_owned(),
             };
             let headers = format!("WWW-Authenticate: {challenge}\r\n");
             return ("401 Unauthorized", headers, refusal("UNAUTHORIZED", "authentication required"));
+        }
+        if let Some(other) = self.manners.redirect {
+            return redirect(format!("http://{other}/edge{}", request.path));
         }
         let path = request.path.split('?').next().unwrap_or_default();
         let found = match path.strip_prefix("/v2/library/bb/") {
