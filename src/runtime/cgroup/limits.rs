@@ -18,24 +18,32 @@ pub(crate) struct PodLimits {
     cpu_quota: Option<i64>,
     memory: Option<i64>,
     pids: Option<u64>,
+    /// The group is a container's.
+    container: bool,
 }
 
 impl From<&PodSpec> for PodLimits {
     fn from(spec: &PodSpec) -> Self {
-        Self { cpu_shares: spec.cpu_shares, cpu_quota: spec.cpu_quota, memory: spec.memory, pids: spec.pids }
+        Self {
+            cpu_shares: spec.cpu_shares,
+            cpu_quota: spec.cpu_quota,
+            memory: spec.memory,
+            pids: spec.pids,
+            container: false,
+        }
     }
 }
 
 impl From<PodSize> for PodLimits {
     fn from(size: PodSize) -> Self {
-        Self { cpu_shares: size.cpu_shares, cpu_quota: size.cpu_quota, memory: size.memory, pids: None }
+        Self { cpu_shares: size.cpu_shares, cpu_quota: size.cpu_quota, memory: size.memory, ..Self::default() }
     }
 }
 
 impl From<&Limits> for PodLimits {
     fn from(limits: &Limits) -> Self {
         let Limits { cpu_shares, cpu_quota, memory, .. } = *limits;
-        Self { cpu_shares, cpu_quota, memory, pids: None }
+        Self { cpu_shares, cpu_quota, memory, pids: None, container: true }
     }
 }
 
@@ -45,6 +53,7 @@ impl PodLimits {
         let mut files = Vec::new();
         if let Some(shares) = self.cpu_shares {
             match v2("cpu") {
+                true if self.container => files.push(("cpu", "cpu.weight", container_weight(shares).to_string())),
                 true => files.push(("cpu", "cpu.weight", weight(shares).to_string())),
                 false => files.push(("cpu", "cpu.shares", shares.to_string())),
             }
@@ -99,6 +108,14 @@ fn weight(shares: u64) -> u64 {
     1 + (shares.clamp(2, 262_144) - 2) * 9_999 / 262_142
 }
 
+/// A container's `cpu.weight`, by the logarithmic curve that libcgroups and runc apply at its start: 1024 shares are 100. Pods
+/// keep the kubelet's linear one.
+fn container_weight(shares: u64) -> u64 {
+    let log = (shares.clamp(2, 262_144) as f64).log2();
+    let exponent = (log * log + 125.0 * log) / 612.0 - 7.0 / 34.0;
+    if shares <= 2 { 1 } else { (10_f64.powf(exponent).ceil() as u64).min(10_000) }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -106,7 +123,13 @@ mod tests {
     use crate::cgroup::fake::{Fake, Kind};
 
     fn limits() -> PodLimits {
-        PodLimits { cpu_shares: Some(1024), cpu_quota: Some(50_000), memory: Some(1 << 20), pids: Some(99) }
+        PodLimits {
+            cpu_shares: Some(1024),
+            cpu_quota: Some(50_000),
+            memory: Some(1 << 20),
+            pids: Some(99),
+            container: false,
+        }
     }
 
     /// Limits of a pod with one processor's weight, half a processor at most, 1 MiB and 99 processes.
@@ -189,5 +212,13 @@ mod tests {
     #[test]
     fn weights_span_the_range() {
         assert_eq!((weight(0), weight(2), weight(262_144), weight(u64::MAX)), (1, 1, 10_000, 10_000));
+    }
+
+    #[test]
+    fn a_resized_container_gets_the_weight_of_a_new_one() {
+        for (shares, weight) in [(2, "1"), (512, "59"), (1024, "100"), (262_144, "10000")] {
+            let limits = PodLimits::from(&Limits { cpu_shares: Some(shares), ..Limits::default() });
+            assert_eq!(limits.files(|_| true)[0], ("cpu", "cpu.weight", weight.to_owned()));
+        }
     }
 }
