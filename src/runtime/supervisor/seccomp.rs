@@ -38,6 +38,9 @@ pub(crate) fn default_profile(capabilities: &[String]) -> io::Result<Vec<Program
     }
     let known = PERSONALITIES.iter().map(|value| rule(SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, *value));
     rules.insert(libc::SYS_personality, known.collect::<io::Result<_>>()?);
+    // vsock is not namespaced: it reaches the hypervisor and the host's own listeners, past every network policy.
+    let not_vsock = rule(SeccompCmpArgLen::Dword, SeccompCmpOp::Ne, libc::AF_VSOCK as u64)?;
+    rules.insert(libc::SYS_socket, vec![not_vsock]);
     let mut programs = Vec::new();
     if !has("SYS_ADMIN") {
         // Its flags are in memory, where a filter cannot look: «not there» makes libraries fall back to clone.
@@ -90,5 +93,17 @@ mod tests {
             default_profile(&names).unwrap().last().unwrap().len()
         };
         assert!(size(&["SYS_TIME"]) > size(&[]));
+    }
+
+    #[test]
+    fn vsock_sockets_are_denied() {
+        use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
+        // A filter binds only the thread that loads it.
+        let confined = std::thread::spawn(|| {
+            default_profile(&[]).unwrap().iter().try_for_each(load).unwrap();
+            [AddressFamily::Unix, AddressFamily::Vsock]
+                .map(|family| socket(family, SockType::Stream, SockFlag::empty(), None).err())
+        });
+        assert_eq!(confined.join().unwrap(), [None, Some(nix::Error::EPERM)]);
     }
 }
