@@ -55,7 +55,7 @@ fn make_target(at: &Path, directory: bool) -> io::Result<()> {
     if directory { fs::create_dir(at) } else { File::create_new(at).map(drop) }
 }
 
-fn open_part(root: &Path, part: &Path) -> io::Result<OwnedFd> {
+pub(crate) fn open_part(root: &Path, part: &Path) -> io::Result<OwnedFd> {
     let base: OwnedFd = nix_open(root)?;
     let mode = Mode::from_bits_truncate(fstat(base.as_raw_fd())?.st_mode);
     let mut at = PathBuf::new();
@@ -80,7 +80,7 @@ fn open_part(root: &Path, part: &Path) -> io::Result<OwnedFd> {
     Ok(above.unwrap_or(base))
 }
 
-fn nix_open(root: &Path) -> io::Result<OwnedFd> {
+pub(crate) fn nix_open(root: &Path) -> io::Result<OwnedFd> {
     use std::os::unix::fs::OpenOptionsExt as _;
     Ok(fs::OpenOptions::new().read(true).custom_flags(OFlag::O_PATH.bits()).open(root)?.into())
 }

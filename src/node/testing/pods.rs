@@ -20,7 +20,7 @@ pub struct FakePods {
     pub specs: Mutex<Vec<ContainerSpec>>,
     /// Held: nothing ends that is to be stopped.
     pub stubborn: tokio::sync::Mutex<()>,
-    /// What `exec` ends with.
+    /// What `exec` ends with; negative: the supervisor does not answer.
     pub exec_code: Mutex<i32>,
     /// Held: no `exec` ends.
     pub slow: tokio::sync::Mutex<()>,
@@ -139,6 +139,7 @@ impl Pods for FakePods {
             image_id: if spec.image_digest.is_empty() { spec.image_id.clone() } else { spec.image_digest.clone() },
             image: spec.image.clone(),
             limits: spec.limits.clone(),
+            user: None,
             phase: ContainerPhase::Running { started_at: SystemTime::now() },
             pid: Some(1),
         });
@@ -194,7 +195,8 @@ impl Pods for FakePods {
                 let _ = stdout.send(data).await;
             }
         }
-        Ok(*self.exec_code.lock())
+        let code = *self.exec_code.lock();
+        if code < 0 { Err(RuntimeError::Transient("its supervisor does not answer".to_owned())) } else { Ok(code) }
     }
 
     async fn attach(&self, _uid: &str, _name: &str, _io: AttachIo) -> Result<(), RuntimeError> {

@@ -150,7 +150,7 @@ pub struct ContainerSpec {
     pub env: Vec<(String, String)>,
     /// Working directory; the image's when absent.
     pub working_dir: Option<String>,
-    /// Mounts in order; `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` are made by the runtime from the pod.
+    /// Mounts, in any order; `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` are made by the runtime from the pod.
     pub mounts: Vec<Mount>,
     /// Block devices among them.
     #[serde(default)]
@@ -212,6 +212,17 @@ pub enum ContainerPhase {
     },
 }
 
+/// The ids with which a container's first process was started.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct ContainerUser {
+    /// User id inside the container.
+    pub uid: u32,
+    /// Primary group id.
+    pub gid: u32,
+    /// Supplementary group ids.
+    pub groups: Vec<u32>,
+}
+
 /// What is known of one container.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ContainerStatus {
@@ -229,6 +240,9 @@ pub struct ContainerStatus {
     /// Its limits. Empty: not known.
     #[serde(default)]
     pub limits: Limits,
+    /// Who it runs as, if that is known.
+    #[serde(default)]
+    pub user: Option<ContainerUser>,
     /// Where it is in its life.
     pub phase: ContainerPhase,
     /// The process id on the host while it runs.

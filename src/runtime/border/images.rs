@@ -21,6 +21,9 @@ pub struct ImageConfig {
     pub user: String,
     /// `StopSignal`.
     pub stop_signal: String,
+    /// `Volumes`: directories that stay writable under a read-only root.
+    #[serde(default)]
+    pub volumes: Vec<String>,
 }
 
 /// An image that is on this machine and unpacked.

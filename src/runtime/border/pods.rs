@@ -64,7 +64,8 @@ pub trait Pods: Send + Sync + 'static {
     /// Kills what is left, ends the supervisor, removes cgroup, namespaces, mounts and the pod's directory.
     async fn remove_pod(&self, uid: &str) -> Result<(), RuntimeError>;
 
-    /// Runs a command in a running container. Ends with its exit code.
+    /// Runs a command in a running container. Ends with its exit code. The command outlives the ends of `io`; dropping the
+    /// future kills it.
     async fn exec(&self, uid: &str, request: ExecRequest, io: AttachIo) -> Result<i32, RuntimeError>;
 
     /// Connects to a running container's standard streams until it ends or `io` is closed. Without a terminal or `stdin_once`, the

@@ -46,7 +46,7 @@ pub(crate) fn list(store: &ImageStore) -> Result<Vec<ImageInfo>, RuntimeError> {
         let Ok(manifest) = store.layout().manifest(&record.manifest) else {
             continue;
         };
-        let size = manifest.config.size + manifest.layers.iter().map(|layer| layer.size).sum::<u64>();
+        let size = manifest.layers.iter().map(|layer| layer.size).fold(manifest.config.size, u64::saturating_add);
         let image = images.entry(record.image.clone()).or_insert_with(|| ImageInfo {
             id: record.image.clone(),
             names: Vec::new(),

@@ -118,6 +118,7 @@ pub(crate) struct RunConfig {
     cmd: Option<Vec<String>>,
     working_dir: Option<String>,
     stop_signal: Option<String>,
+    volumes: Option<serde_json::Value>,
 }
 
 impl Config {
@@ -136,6 +137,7 @@ impl Config {
             working_dir: run.working_dir.unwrap_or_default(),
             user: run.user.unwrap_or_default(),
             stop_signal: run.stop_signal.unwrap_or_default(),
+            volumes: run.volumes.iter().filter_map(|set| set.as_object()).flat_map(|set| set.keys().cloned()).collect(),
         }
     }
 

@@ -10,7 +10,7 @@ use crate::images::seal::Seal;
 use crate::images::share::Arriving;
 use crate::images::zstd::Zstd;
 use crate::images::{aging, archive, collect, disk, own, pull, reference, unpack};
-use crate::supervisor::record;
+use crate::supervisor::{MOST_LAYERS, record};
 use crate::sys;
 use flate2::read::MultiGzDecoder;
 use parking_lot::Mutex;
@@ -137,6 +137,13 @@ impl ImageStore {
                 manifest.config.digest,
                 manifest.layers.len(),
                 config.rootfs.diff_ids.len()
+            )));
+        }
+        if manifest.layers.len() > MOST_LAYERS {
+            return Err(RuntimeError::ImagePull(format!(
+                "image {}: it has {} layers; overlayfs takes {MOST_LAYERS}",
+                manifest.config.digest,
+                manifest.layers.len()
             )));
         }
         let chain = config.chain()?;

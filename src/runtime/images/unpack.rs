@@ -2,8 +2,11 @@
 //!
 //! Nothing leads out of the directory: every parent is opened as if the layer were the root file system.
 
+use crate::images::merged::{self, OPAQUE_XATTR, is_whiteout};
+use crate::images::tar_reader::{Entry, TarReader, invalid};
 use crate::sys;
 use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
+use nix::sys::statvfs::fstatvfs;
 use nix::sys::time::TimeSpec;
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
@@ -13,33 +16,53 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::{Component, Path, PathBuf};
-use tar::{Entry, EntryType};
+use tar::EntryType;
 
 const WHITEOUT: &[u8] = b".wh.";
 const OPAQUE: &[u8] = b".wh..wh..opq";
+/// Deepest directory of a layer. Code that walks layers recurses.
+const MAX_DEPTH: usize = 256;
+/// Unpacking leaves one percent of the disk free, or this many bytes if that is less.
+const MAX_RESERVE: u64 = 1 << 30;
+/// Bytes written between two checks of the free space.
+const SPACE_CHECK_INTERVAL: u64 = 16 << 20;
+/// Bytes charged for an entry besides its content.
+const ENTRY_OVERHEAD: u64 = 4096;
 
 /// Unpacks a tar stream into `target`, an empty directory. `below` are the unpacked layers under it, nearest first: a
 /// directory that this layer only implies takes its owner and mode from there.
 pub(crate) fn unpack(stream: impl Read, target: &Path, below: &[PathBuf]) -> io::Result<()> {
+    let root = File::open(target)?;
+    let root_depth = host_depth(&root)?;
     let mut unpacker =
-        Unpacker { root: File::open(target)?, below: below.to_vec(), parent: None, directory_times: HashMap::new() };
+        Unpacker { root, root_depth, below, parent: None, directory_times: HashMap::new(), allowance: 0 };
     fs::set_permissions(target, fs::Permissions::from_mode(0o755))?;
-    let mut archive = tar::Archive::new(stream);
-    for entry in archive.entries()? {
-        let mut entry = entry?;
-        let path = entry.path()?.into_owned();
+    let mut archive = TarReader::new(stream);
+    while let Some(entry) = archive.next()? {
         unpacker
-            .entry(&mut entry, &path)
-            .map_err(|error| io::Error::new(error.kind(), format!("layer entry \"{}\": {error}", path.display())))?;
+            .entry(&entry, &mut archive)
+            .map_err(|error| io::Error::new(error.kind(), format!("layer entry {:?}: {error}", entry.path)))?;
     }
     unpacker.finish()
 }
 
-struct Unpacker {
+struct Unpacker<'a> {
     root: File,
-    below: Vec<PathBuf>,
+    root_depth: usize,
+    below: &'a [PathBuf],
     parent: Option<(PathBuf, OwnedFd)>,
     directory_times: HashMap<PathBuf, i64>,
+    /// Bytes that may be written before the free space is checked again.
+    allowance: u64,
+}
+
+/// Components of an open directory's real path.
+fn host_depth(directory: &impl AsRawFd) -> io::Result<usize> {
+    Ok(fs::read_link(sys::by_descriptor(directory))?.components().count())
+}
+
+fn check_depth(depth: usize) -> io::Result<()> {
+    if depth > MAX_DEPTH { Err(invalid(format!("is nested in more than {MAX_DEPTH} directories"))) } else { Ok(()) }
 }
 
 /// The path inside the layer: no root, no `.`; `..` is refused.
@@ -58,88 +81,96 @@ fn clean(path: &Path) -> io::Result<PathBuf> {
 }
 
 fn through(fd: &impl AsRawFd, name: &OsStr) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", fd.as_raw_fd())).join(name)
+    sys::by_descriptor(fd).join(name)
 }
 
-impl Unpacker {
-    fn entry(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
-        let kind = entry.header().entry_type();
-        if matches!(kind, EntryType::XGlobalHeader) {
-            return Ok(());
-        }
-        let path = clean(path)?;
-        let Some(name) = path.file_name().map(OsStr::to_owned) else {
+impl Unpacker<'_> {
+    fn entry(&mut self, entry: &Entry, archive: &mut TarReader<impl Read>) -> io::Result<()> {
+        let path = clean(&entry.path)?;
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return self.root_entry(entry);
         };
-        let parent = path.parent().unwrap_or(Path::new("")).to_owned();
-        let place = self.place(&parent, &name)?;
+        self.reserve(entry.stored.saturating_add(ENTRY_OVERHEAD))?;
         if name.as_bytes() == OPAQUE {
-            let directory = place.parent().unwrap_or(&place).join(".");
-            return sys::set_xattr(&directory, "trusted.overlay.opaque", b"y");
+            return sys::set_xattr(&self.place(parent, OsStr::new("."))?, OPAQUE_XATTR, b"y");
         }
-        if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT) {
-            if hidden.is_empty() || hidden.starts_with(WHITEOUT) {
-                return Ok(());
+        match name.as_bytes().strip_prefix(WHITEOUT) {
+            Some(b"." | b"..") => Err(invalid("is a whiteout that leads out of its directory")),
+            Some(hidden) if hidden.is_empty() || hidden.starts_with(WHITEOUT) => Ok(()),
+            Some(hidden) => whiteout(&self.place(parent, OsStr::from_bytes(hidden))?),
+            None => {
+                let place = self.place(parent, name)?;
+                self.make(entry, archive, &path, &place)
             }
-            let place = self.place(&parent, OsStr::from_bytes(hidden))?;
-            clear(&place, false)?;
-            mknod(&place, SFlag::S_IFCHR, Mode::empty(), 0)?;
-            return Ok(());
         }
-        self.make(entry, kind, &path, &place)
     }
 
-    fn root_entry(&self, entry: &Entry<'_, impl Read>) -> io::Result<()> {
+    /// Fails before a layer fills the disk that running pods need.
+    fn reserve(&mut self, bytes: u64) -> io::Result<()> {
+        if bytes > self.allowance {
+            let disk = fstatvfs(&self.root)?;
+            let size = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
+            let free = size(disk.blocks_available()).saturating_sub((size(disk.blocks()) / 100).min(MAX_RESERVE));
+            // Some file systems report no size at all.
+            if bytes > free && disk.blocks() > 0 {
+                let message = format!("needs {bytes} bytes, but the image disk has {free} to spare: free some space");
+                return Err(io::Error::new(io::ErrorKind::StorageFull, message));
+            }
+            self.allowance = free.min(SPACE_CHECK_INTERVAL).max(bytes);
+        }
+        self.allowance -= bytes;
+        Ok(())
+    }
+
+    fn root_entry(&self, entry: &Entry) -> io::Result<()> {
         let place = through(&self.root, OsStr::new("."));
-        let header = entry.header();
-        lchown(&place, Some(header.uid()? as u32), Some(header.gid()? as u32))?;
-        fs::set_permissions(&place, fs::Permissions::from_mode(header.mode()? & 0o7777))
+        lchown(&place, Some(entry.uid), Some(entry.gid))?;
+        fs::set_permissions(&place, fs::Permissions::from_mode(entry.mode))
     }
 
-    fn make(&mut self, entry: &mut Entry<'_, impl Read>, kind: EntryType, path: &Path, place: &Path) -> io::Result<()> {
-        let header = entry.header().clone();
-        let (uid, gid, mode) = (header.uid()? as u32, header.gid()? as u32, header.mode()? & 0o7777);
-        let mtime = i64::try_from(header.mtime()?).unwrap_or(0);
-        let is_directory = kind == EntryType::Directory;
-        clear(place, is_directory)?;
-        let device = || -> io::Result<u64> {
-            let (major, minor) = (header.device_major()?.unwrap_or(0), header.device_minor()?.unwrap_or(0));
-            Ok(nix::sys::stat::makedev(major.into(), minor.into()))
-        };
-        match kind {
+    fn make(&mut self, entry: &Entry, archive: &mut TarReader<impl Read>, path: &Path, place: &Path) -> io::Result<()> {
+        let is_directory = entry.kind == EntryType::Directory;
+        let existing = fs::symlink_metadata(place).ok();
+        let merges = is_directory && existing.as_ref().is_some_and(fs::Metadata::is_dir);
+        if existing.is_some() && !merges {
+            sys::remove_tree(place)?;
+        }
+        let link = || entry.link.as_deref().ok_or_else(|| invalid("link without target"));
+        match entry.kind {
             EntryType::Directory => {
-                if !place.is_dir() {
+                if !merges {
                     fs::create_dir(place)?;
                 }
-                self.directory_times.insert(path.to_owned(), mtime);
+                if existing.as_ref().is_some_and(is_whiteout) {
+                    sys::set_xattr(place, OPAQUE_XATTR, b"y")?;
+                }
+                self.directory_times.insert(path.to_owned(), entry.mtime);
             }
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                let mut file = File::create_new(place)?;
-                io::copy(entry, &mut file)?;
-            }
-            EntryType::Symlink => symlink(link_target(entry)?, place)?,
-            EntryType::Link => return self.hard_link(&link_target(entry)?, place),
-            EntryType::Char => mknod(place, SFlag::S_IFCHR, Mode::empty(), device()?)?,
-            EntryType::Block => mknod(place, SFlag::S_IFBLK, Mode::empty(), device()?)?,
+            EntryType::Regular => archive.extract(entry, &mut File::create_new(place)?)?,
+            EntryType::Symlink => symlink(link()?, place)?,
+            EntryType::Link => return self.hard_link(link()?, place),
+            EntryType::Char => mknod(place, SFlag::S_IFCHR, Mode::empty(), entry.device)?,
+            EntryType::Block => mknod(place, SFlag::S_IFBLK, Mode::empty(), entry.device)?,
             EntryType::Fifo => mknod(place, SFlag::S_IFIFO, Mode::empty(), 0)?,
             other => {
                 return Err(io::Error::new(io::ErrorKind::Unsupported, format!("unknown kind {other:?}")));
             }
         }
-        lchown(place, Some(uid), Some(gid))?;
-        if kind != EntryType::Symlink {
+        lchown(place, Some(entry.uid), Some(entry.gid))?;
+        if entry.kind != EntryType::Symlink {
             // After the owner: chown clears set-user-id.
-            fs::set_permissions(place, fs::Permissions::from_mode(mode))?;
+            fs::set_permissions(place, fs::Permissions::from_mode(entry.mode))?;
         }
-        for (name, value) in attributes(entry)? {
-            if let Err(error) = sys::set_xattr(place, &name, &value)
-                && name.starts_with("security.capability")
+        // `trusted.` attributes steer overlayfs and host services, in which an image has no say.
+        for (name, value) in entry.xattrs.iter().filter(|(name, _)| !name.starts_with("trusted.")) {
+            if let Err(error) = sys::set_xattr(place, name, value)
+                && name == "security.capability"
             {
                 return Err(error);
             }
         }
         if !is_directory {
-            set_mtime(place, mtime)?;
+            set_mtime(place, entry.mtime)?;
         }
         Ok(())
     }
@@ -157,7 +188,10 @@ impl Unpacker {
     /// Where `name` in the directory `parent` is to be made.
     fn place(&mut self, parent: &Path, name: &OsStr) -> io::Result<PathBuf> {
         if self.parent.as_ref().is_none_or(|(open, _)| open != parent) {
+            check_depth(parent.components().count())?;
             let opened = self.open_directory(parent)?;
+            // Links on the way can lead deeper than the name says.
+            check_depth(host_depth(&opened)?.saturating_sub(self.root_depth))?;
             self.parent = Some((parent.to_owned(), opened));
         }
         match &self.parent {
@@ -176,9 +210,8 @@ impl Unpacker {
         let above = self.open_directory(path.parent().unwrap_or(Path::new("")))?;
         let place = through(&above, &name);
         fs::create_dir(&place)?;
-        let like =
-            self.below.iter().filter_map(|layer| fs::symlink_metadata(layer.join(path)).ok()).find(|m| m.is_dir());
-        if let Some(like) = like {
+        let lower = merged::resolve(self.below, path).ok().filter(|found| found.path == Path::new("/").join(path));
+        if let Some((_, like)) = lower.and_then(|found| found.file).filter(|(_, metadata)| metadata.is_dir()) {
             lchown(&place, Some(like.uid()), Some(like.gid()))?;
             fs::set_permissions(&place, fs::Permissions::from_mode(like.mode() & 0o7777))?;
         }
@@ -196,36 +229,13 @@ impl Unpacker {
     }
 }
 
-fn link_target(entry: &Entry<'_, impl Read>) -> io::Result<PathBuf> {
-    let target = entry.link_name()?.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "link without target"))?;
-    Ok(target.into_owned())
-}
-
-/// Makes way for a new entry; a directory stays for a directory.
-fn clear(place: &Path, for_directory: bool) -> io::Result<()> {
+/// Hides what lower layers have at `place`. What this layer has there itself stays (image-spec, "Whiteouts").
+fn whiteout(place: &Path) -> io::Result<()> {
     match fs::symlink_metadata(place) {
-        Ok(found) if found.is_dir() && for_directory => Ok(()),
-        Ok(found) if found.is_dir() => fs::remove_dir_all(place),
-        Ok(_) => fs::remove_file(place),
-        Err(_) => Ok(()),
+        Ok(found) if found.is_dir() => sys::set_xattr(place, OPAQUE_XATTR, b"y"),
+        Ok(_) => Ok(()),
+        Err(_) => Ok(mknod(place, SFlag::S_IFCHR, Mode::empty(), 0)?),
     }
-}
-
-fn attributes(entry: &mut Entry<'_, impl Read>) -> io::Result<Vec<(String, Vec<u8>)>> {
-    let Some(extensions) = entry.pax_extensions()? else {
-        return Ok(Vec::new());
-    };
-    let mut found = Vec::new();
-    for extension in extensions {
-        let extension = extension?;
-        if let Some(name) = extension.key().ok().and_then(|key| key.strip_prefix("SCHILY.xattr.")) {
-            // An image has no say in how layers are stacked.
-            if !name.starts_with("trusted.overlay.") {
-                found.push((name.to_owned(), extension.value_bytes().to_vec()));
-            }
-        }
-    }
-    Ok(found)
 }
 
 fn set_mtime(place: &Path, seconds: i64) -> io::Result<()> {

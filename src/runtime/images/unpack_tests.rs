@@ -103,3 +103,124 @@ fn an_implied_directory_is_like_the_one_below() {
     unpack(&builder.into_inner().unwrap()[..], target.path(), &[below.path().to_owned()]).unwrap();
     assert_eq!(fs::metadata(target.path().join("tmp")).unwrap().mode() & 0o7777, 0o1777);
 }
+
+#[test]
+fn a_whiteout_deletes_nothing_beside_or_above_itself() {
+    for name in [".wh...", ".wh..", "d/.wh...", "d/.wh.."] {
+        let store = tempfile::tempdir().unwrap();
+        let (target, marker) = (store.path().join("tmp/layer"), store.path().join("tmp/marker"));
+        fs::create_dir_all(&target).unwrap();
+        fs::write(&marker, "").unwrap();
+        let mut builder = Builder::new(Vec::new());
+        add(&mut builder, "d/file", EntryType::Regular, 0o644, b"");
+        add(&mut builder, name, EntryType::Regular, 0, b"");
+        let error = unpack(&builder.into_inner().unwrap()[..], &target, &[]).unwrap_err().to_string();
+        assert!(marker.exists() && target.join("d/file").exists(), "{name}");
+        assert!(error.contains("leads out"), "{name}: {error}");
+    }
+}
+
+#[test]
+fn a_whiteout_hides_lower_layers_only() {
+    let (target, result) = run(|tar| {
+        add(tar, "before/file", EntryType::Regular, 0o644, b"");
+        add(tar, ".wh.before", EntryType::Regular, 0, b"");
+        add(tar, ".wh.after", EntryType::Regular, 0, b"");
+        add(tar, "after/", EntryType::Directory, 0o755, b"");
+    });
+    result.unwrap();
+    assert!(target.path().join("before/file").exists());
+    for name in ["before", "after"] {
+        assert_eq!(sys::get_xattr(&target.path().join(name), OPAQUE_XATTR).unwrap(), b"y", "{name}");
+    }
+}
+
+#[test]
+fn pax_values_may_contain_newlines() {
+    // Revision 2, effective; CAP_DAC_OVERRIDE and CAP_FOWNER are 0x0a.
+    let capabilities: Vec<u8> = [0x0200_0001_u32, 0x0a, 0, 0, 0].iter().flat_map(|word| word.to_le_bytes()).collect();
+    let (target, result) = run(|tar| {
+        let records: [(&str, &[u8]); 4] = [
+            ("SCHILY.xattr.security.capability", &capabilities),
+            ("SCHILY.xattr.trusted.overlay.redirect", b"/etc"),
+            ("path", b"two\nlines"),
+            ("uid", b"3000000"),
+        ];
+        tar.append_pax_extensions(records).unwrap();
+        add(tar, "short", EntryType::Regular, 0o755, b"x");
+    });
+    result.unwrap();
+    let file = target.path().join("two\nlines");
+    assert_eq!(sys::get_xattr(&file, "security.capability").unwrap(), capabilities);
+    assert_eq!(fs::metadata(&file).unwrap().uid(), 3_000_000);
+    assert!(sys::get_xattr(&file, "trusted.overlay.redirect").is_err());
+}
+
+#[test]
+fn long_names_and_sparse_files_are_unpacked() {
+    let source = tempfile::tempdir().unwrap();
+    let mut expected = vec![0; 1 << 20];
+    let mut sparse = File::create(source.path().join("sparse")).unwrap();
+    sparse.set_len(1 << 20).unwrap();
+    // More extents than a GNU header holds.
+    for offset in (0..8).map(|n| n << 16) {
+        io::Seek::seek(&mut sparse, io::SeekFrom::Start(offset as u64)).unwrap();
+        io::Write::write_all(&mut sparse, b"x").unwrap();
+        expected[offset] = b'x';
+    }
+    let long = "n".repeat(200);
+    let (target, result) = run(|tar| {
+        tar.append_path_with_name(source.path().join("sparse"), &long).unwrap();
+        let records: [(&str, &[u8]); 3] =
+            [("GNU.sparse.major", b"1"), ("GNU.sparse.name", b"pax"), ("GNU.sparse.realsize", b"6")];
+        tar.append_pax_extensions(records).unwrap();
+        let mut content = b"1\n2\n3\n".to_vec();
+        content.resize(512, 0);
+        content.extend(b"abc");
+        add(tar, "GNUSparseFile.0/pax", EntryType::Regular, 0o644, &content);
+        add(tar, "last", EntryType::Regular, 0o644, b"end");
+    });
+    result.unwrap();
+    assert!(fs::read(target.path().join(long)).unwrap() == expected);
+    assert_eq!(fs::read(target.path().join("pax")).unwrap(), b"\0\0abc\0");
+    assert_eq!(fs::read(target.path().join("last")).unwrap(), b"end");
+}
+
+#[test]
+fn sizes_owners_and_depth_are_bounded() {
+    let (deep, huge) = ("d/".repeat(MAX_DEPTH + 1) + "file", "x".repeat(2 << 20));
+    for (key, value, expected) in [
+        ("comment", huge.as_str(), "1 MiB of metadata"),
+        ("size", "1000000000000000000", "free some space"),
+        ("size", "5000", "truncated"),
+        ("uid", "4294967296", "out of range"),
+        ("path", deep.as_str(), "nested in more than"),
+    ] {
+        let (_, result) = run(|tar| {
+            tar.append_pax_extensions([(key, value.as_bytes())]).unwrap();
+            add(tar, "file", EntryType::Regular, 0o4755, b"");
+        });
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains(expected), "{key}: {error}");
+    }
+    // Each link leads 40 directories deeper.
+    let (_, result) = run(|tar| {
+        let (step, mut link) = ("d/".repeat(40), String::new());
+        for n in 0..8 {
+            add(tar, &format!("{link}{step}"), EntryType::Directory, 0o755, b"");
+            add_link(tar, &format!("l{n}"), EntryType::Symlink, &format!("{link}{step}"));
+            link = format!("l{n}/");
+        }
+    });
+    assert!(result.unwrap_err().to_string().contains("nested in more than"));
+}
+
+#[test]
+fn an_implied_directory_takes_nothing_from_the_host() {
+    let (below, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    symlink("/", below.path().join("host")).unwrap();
+    let mut builder = Builder::new(Vec::new());
+    add(&mut builder, "host/tmp/x", EntryType::Regular, 0o644, b"");
+    unpack(&builder.into_inner().unwrap()[..], target.path(), &[below.path().to_owned()]).unwrap();
+    assert_eq!(fs::metadata(target.path().join("host/tmp")).unwrap().mode() & 0o1000, 0);
+}

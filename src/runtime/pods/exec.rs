@@ -14,12 +14,34 @@ use bytes::Bytes;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-/// Output that comes so long after the end (of a process that went to the background) is not waited for.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+/// Ctrl-D: how a terminal's input ends.
+const END_OF_TRANSMISSION: &[u8] = b"\x04";
+
+/// The tasks that copy a process's output.
+struct Outputs {
+    tasks: JoinSet<()>,
+    running: watch::Sender<()>,
+}
+
+impl Outputs {
+    fn new() -> Self {
+        Self { tasks: JoinSet::new(), running: watch::Sender::new(()) }
+    }
+
+    fn copy(&mut self, stream: Arc<Stream>, sender: Option<mpsc::Sender<Bytes>>) {
+        let running = self.running.subscribe();
+        self.tasks.spawn(async move { copy_out(&stream, sender, running).await });
+    }
+
+    /// Waits until the output of a process that has exited is delivered.
+    async fn finish(mut self) {
+        drop(self.running);
+        while self.tasks.join_next().await.is_some() {}
+    }
+}
 
 /// Our ends of a process's streams, and the descriptors to send.
 #[derive(Default)]
@@ -54,20 +76,16 @@ impl Ends {
     }
 
     /// Starts copying: input in one set (ends with the client), output in the other (ends with the process).
-    fn copy(self, input: &mut JoinSet<()>, output: &mut JoinSet<()>) {
+    fn copy(self, input: &mut JoinSet<()>, output: &mut Outputs) {
         // Theirs are closed here, or the end would never be seen.
         drop(self.theirs);
         if let Some((receiver, stream)) = self.stdin {
             input.spawn(async move { copy_in(receiver, &stream).await });
         }
         for (stream, sender) in self.outputs {
-            output.spawn(async move { copy_out(&stream, Some(sender)).await });
+            output.copy(Arc::new(stream), Some(sender));
         }
     }
-}
-
-async fn finish(mut output: JoinSet<()>) {
-    let _ = tokio::time::timeout(LAST_WORDS, async { while output.join_next().await.is_some() {} }).await;
 }
 
 fn running(inner: &Inner, uid: &str, name: &str) -> Result<Found, RuntimeError> {
@@ -121,7 +139,7 @@ pub(crate) async fn exec(
         streams: ends.given,
     };
     client.ask(&Request::Exec(Box::new(start)), &ends.raw()).await.map_err(|error| error.about(&about))?;
-    let (mut input, mut output) = (JoinSet::new(), JoinSet::new());
+    let (mut input, mut output) = (JoinSet::new(), Outputs::new());
     ends.copy(&mut input, &mut output);
     if request.tty {
         let master = client.fd().ok_or_else(|| RuntimeError::Transient(format!("{about}: no terminal came")))?;
@@ -131,18 +149,21 @@ pub(crate) async fn exec(
         if let Some(size) = resize.as_mut().and_then(|sizes| sizes.try_recv().ok()) {
             let _ = sys::set_terminal_size(terminal.file(), size.width, size.height);
         }
-        let reader = terminal.clone();
-        output.spawn(async move { copy_out(&reader, stdout).await });
+        output.copy(terminal.clone(), stdout);
         if let Some(receiver) = stdin {
             let writer = terminal.clone();
-            input.spawn(async move { copy_in(receiver, &writer).await });
+            input.spawn(async move {
+                copy_in(receiver, &writer).await;
+                // Once only: a second one would make a shell run a half-typed line.
+                let _ = writer.write(END_OF_TRANSMISSION).await;
+            });
         }
         if let Some(sizes) = resize {
             input.spawn(resize_terminal(sizes, terminal));
         }
     }
     let code = exit_code(&mut client, &about).await?;
-    finish(output).await;
+    output.finish().await;
     Ok(code)
 }
 
@@ -172,6 +193,8 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
     let AttachIo { stdin, stdout, stderr, mut resize } = io;
     let stdin = stdin.filter(|_| found.record.spec.stdin || found.record.spec.tty);
     let stderr = stderr.filter(|_| !found.record.spec.tty);
+    // At the end of such input the supervisor ends the session itself; leaving earlier would lose what it has not read yet.
+    let piped_input = stdin.is_some() && !found.record.spec.tty;
     let listeners: Vec<mpsc::Sender<Bytes>> = [&stdout, &stderr].into_iter().flatten().cloned().collect();
     let ends = Ends::pipes(stdin, [stdout, stderr]).map_err(disk(&about))?;
     let mut client = Client::connect(&inner.config.pod(uid).directory).map_err(disk(&about))?;
@@ -181,13 +204,13 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
         let first = Request::Resize { width: size.width, height: size.height };
         client.send(&first, &[]).await.map_err(disk(&about))?;
     }
-    let (mut input, mut output) = (JoinSet::new(), JoinSet::new());
+    let (mut input, mut output) = (JoinSet::new(), Outputs::new());
     ends.copy(&mut input, &mut output);
-    let has_listeners = !listeners.is_empty();
     let gone = async {
         for listener in &listeners {
             listener.closed().await;
         }
+        while input.join_next().await.is_some() {}
     };
     tokio::pin!(gone);
     loop {
@@ -202,7 +225,7 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
                 Ok(Some(Reply::Exited { .. }) | None) | Err(_) => break,
                 Ok(Some(_)) => {}
             },
-            () = &mut gone, if has_listeners => return Ok(()),
+            () = &mut gone, if !piped_input => return Ok(()),
             size = size => match size {
                 Some(size) => {
                     let resized = Request::Resize { width: size.width, height: size.height };
@@ -212,6 +235,6 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
             },
         }
     }
-    finish(output).await;
+    output.finish().await;
     Ok(())
 }

@@ -5,12 +5,19 @@ use bytes::Bytes;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
+use std::time::Duration;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 /// Bytes per read.
 const CHUNK: usize = 32 << 10;
+/// After a process has exited, output of its background children is awaited for this long.
+const EXIT_GRACE: Duration = Duration::from_secs(1);
+/// The most that a pipe holds (`fs.pipe-max-size`).
+const MAX_PIPE_SIZE: usize = 1 << 20;
+/// Pause after each chunk that has no reader, so that an abandoned `yes` does not take a CPU of the agent.
+const DISCARD_DELAY: Duration = Duration::from_millis(5);
 
 /// A pipe's end or a terminal's own side.
 pub(crate) struct Stream(AsyncFd<File>);
@@ -44,6 +51,14 @@ impl Stream {
         }
     }
 
+    /// What can be read without waiting.
+    fn read_buffered(&self) -> Option<Bytes> {
+        let mut buffer = vec![0u8; CHUNK];
+        let read = self.file().read(&mut buffer).ok().filter(|read| *read > 0)?;
+        buffer.truncate(read);
+        Some(buffer.into())
+    }
+
     /// Writes all of it.
     pub(crate) async fn write(&self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
@@ -69,13 +84,38 @@ pub(crate) fn pipe() -> io::Result<(OwnedFd, OwnedFd)> {
     Ok(nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC)?)
 }
 
-/// Copies to a channel until the end. With nobody listening any more it reads on, so that the writer is not stopped.
-pub(crate) async fn copy_out(stream: &Stream, sender: Option<mpsc::Sender<Bytes>>) {
-    while let Some(bytes) = stream.read().await {
-        if let Some(sender) = &sender {
-            let _ = sender.send(bytes).await;
-        }
+/// Copies a process's output to a channel; without a receiver it is discarded, so that the process runs on. The sender of
+/// `running` is dropped when the process has exited. What it wrote before is delivered however slow the receiver is.
+pub(crate) async fn copy_out(stream: &Stream, sender: Option<mpsc::Sender<Bytes>>, mut running: watch::Receiver<()>) {
+    let mut grace = std::pin::pin!(async {
+        let _ = running.changed().await;
+        tokio::time::sleep(EXIT_GRACE).await;
+    });
+    loop {
+        let bytes = tokio::select! {
+            biased;
+            () = &mut grace => break,
+            bytes = stream.read() => bytes,
+        };
+        let Some(bytes) = bytes else { return };
+        deliver(sender.as_ref(), bytes).await;
     }
+    let mut left = MAX_PIPE_SIZE;
+    while left > 0
+        && let Some(bytes) = stream.read_buffered()
+    {
+        left = left.saturating_sub(bytes.len());
+        deliver(sender.as_ref(), bytes).await;
+    }
+}
+
+async fn deliver(sender: Option<&mpsc::Sender<Bytes>>, bytes: Bytes) {
+    if let Some(sender) = sender
+        && sender.send(bytes).await.is_ok()
+    {
+        return;
+    }
+    tokio::time::sleep(DISCARD_DELAY).await;
 }
 
 /// Copies from a channel until it ends, or nobody reads any more.
@@ -84,5 +124,31 @@ pub(crate) async fn copy_in(mut receiver: mpsc::Receiver<Bytes>, stream: &Stream
         if stream.write(&bytes).await.is_err() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_client_gets_all_output_of_a_process_that_has_exited() {
+        let (read, write) = pipe().unwrap();
+        // A background child keeps the pipe open.
+        let mut child = File::from(write);
+        child.write_all(&[b'x'; CHUNK + 100]).unwrap();
+        let (stream, (sender, mut receiver)) = (Stream::new(read).unwrap(), mpsc::channel(1));
+        sender.send(Bytes::new()).await.unwrap();
+        let exited = watch::channel(()).1;
+        let client = async {
+            let mut received = 0;
+            loop {
+                tokio::time::sleep(EXIT_GRACE * 10).await;
+                let Some(bytes) = receiver.recv().await else { return received };
+                received += bytes.len();
+            }
+        };
+        assert_eq!(tokio::join!(copy_out(&stream, Some(sender), exited), client).1, CHUNK + 100);
     }
 }

@@ -207,7 +207,7 @@ fn clear(inner: &Inner, uid: &str) -> Result<(), RuntimeError> {
     let about = format!("release pod {uid}");
     unground(inner, uid, &about)?;
     for directory in ["volumes", "subpaths", "shm"] {
-        unless_gone(fs::remove_dir_all(paths.file(directory)), &about)?;
+        unless_gone(sys::remove_tree(&paths.file(directory)), &about)?;
     }
     unless_gone(fs::remove_file(paths.file(PROCESS_FILE)), &about)
 }
@@ -313,7 +313,7 @@ fn vacate(directory: &Path) -> io::Result<()> {
 /// Removes what was a pod's directory.
 pub(crate) fn discard(directory: &Path) -> io::Result<()> {
     let_go(directory)?;
-    fs::remove_dir_all(directory)
+    sys::remove_tree(directory)
 }
 
 /// Takes away the pod's mounts, namespaces and cgroup.

@@ -254,8 +254,9 @@ impl Pods for LocalPods {
             let running = status::containers(&paths).into_iter().filter(Found::is_running);
             let places = running.map(|found| {
                 let log = found.log(&paths).parent().map(std::path::Path::to_owned);
+                let volumes = Some(found.directory.join(super::rootfs::EMPTY_VOLUMES)).filter(|path| path.exists());
                 let own = found.directory.join("upper");
-                (found.record.spec.name.clone(), std::iter::once(own).chain(log).collect())
+                (found.record.spec.name.clone(), std::iter::once(own).chain(volumes).chain(log).collect())
             });
             Ok(places.collect())
         })

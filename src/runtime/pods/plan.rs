@@ -1,10 +1,8 @@
 //! The OCI specification of a container, as a pure function of what is wanted and of the pod's places.
 
-use crate::border::{
-    BlockDevice, ContainerSpec, ImageConfig, MountPropagation, MountSource, PodSpec, RuntimeError, Security,
-};
+use crate::border::{BlockDevice, ContainerSpec, ImageConfig, MountPropagation, PodSpec, RuntimeError, Security};
+use crate::pods::mounts::{ImageVolume, mounts};
 use crate::pods::users::User;
-use crate::supervisor::LATE_DEV;
 use crate::supervisor::protocol::Privileges;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -115,6 +113,20 @@ impl PidNamespace {
     }
 }
 
+/// A device node of the host.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct HostDevice {
+    pub path: PathBuf,
+    /// `c` or `b`.
+    pub kind: char,
+    pub major: u64,
+    pub minor: u64,
+    /// Permission bits.
+    pub mode: u32,
+    pub uid: u32,
+    pub gid: u32,
+}
+
 /// What the specification is made of.
 #[derive(Debug, Clone)]
 pub(crate) struct Inputs<'a> {
@@ -140,8 +152,10 @@ pub(crate) struct Inputs<'a> {
     pub oom_group: bool,
     /// Where v1 has groups of containers.
     pub v1: &'a [PathBuf],
-    /// Devices of the host (path, type, major, minor), for a privileged container.
-    pub devices: &'a [(PathBuf, char, u64, u64)],
+    /// Devices of the host, for a privileged container.
+    pub devices: &'a [HostDevice],
+    /// What stays writable of a read-only root.
+    pub image_volumes: &'a [ImageVolume],
     /// The AppArmor profile that it runs under.
     pub app_armor: Option<&'a str>,
 }
@@ -193,13 +207,14 @@ pub(crate) fn privileges(security: &Security) -> Privileges {
     let add: Vec<String> = security.add_capabilities.iter().map(plain).collect();
     let drop: Vec<String> = security.drop_capabilities.iter().map(plain).collect();
     let all = |names: &[String]| names.iter().any(|name| name == "ALL");
+    // containerd's order: add ALL, drop ALL, add by name, drop by name.
     let mut kept: Vec<String> = match (all(&add), all(&drop)) {
-        (true, _) => ALL_CAPABILITIES.iter().map(|name| (*name).to_owned()).collect(),
-        (false, true) => Vec::new(),
+        (_, true) => Vec::new(),
+        (true, false) => ALL_CAPABILITIES.iter().map(|name| (*name).to_owned()).collect(),
         (false, false) => DEFAULT_CAPABILITIES.iter().map(|name| (*name).to_owned()).collect(),
     };
-    kept.retain(|name| !drop.contains(name));
     kept.extend(add.into_iter().filter(|name| name != "ALL"));
+    kept.retain(|name| !drop.contains(name));
     kept.sort();
     kept.dedup();
     Privileges {
@@ -247,7 +262,7 @@ pub(crate) fn plan(inputs: &Inputs<'_>) -> Result<Value, RuntimeError> {
     let security = &container.security;
     let args = command(container, image);
     if args.is_empty() {
-        return Err(RuntimeError::Invalid(format!(
+        return Err(RuntimeError::Transient(format!(
             "container \"{}\": no command is given, by the container or by its image",
             container.name
         )));
@@ -281,9 +296,10 @@ pub(crate) fn plan(inputs: &Inputs<'_>) -> Result<Value, RuntimeError> {
         spec["linux"]["devices"] = inputs
             .devices
             .iter()
-            .filter(|(path, ..)| !mounted(path))
-            .map(|(path, kind, major, minor)| {
-                json!({ "path": path, "type": kind.to_string(), "major": major, "minor": minor, "fileMode": 0o600 })
+            .filter(|device| !mounted(&device.path))
+            .map(|HostDevice { path, kind, major, minor, mode, uid, gid }| {
+                json!({ "path": path, "type": kind.to_string(), "major": major, "minor": minor,
+                    "fileMode": mode, "uid": uid, "gid": gid })
             })
             .collect();
     } else if !(security.unmasked_proc && pod.own_users) {
@@ -336,100 +352,6 @@ fn resources(container: &ContainerSpec, oom_group: bool) -> Value {
         resources["pids"] = json!({ "limit": pids });
     }
     resources
-}
-
-fn mounts(inputs: &Inputs<'_>) -> Vec<Value> {
-    let Inputs { pod, container, directory, .. } = *inputs;
-    let privileged = container.security.privileged;
-    let sys_mode = if privileged { "rw" } else { "ro" };
-    let shm = if pod.host_ipc { PathBuf::from("/dev/shm") } else { directory.join("shm") };
-    let mut mounts = vec![
-        json!({ "destination": "/proc", "type": "proc", "source": "proc", "options": ["nosuid", "noexec", "nodev"] }),
-        json!({ "destination": "/dev", "type": "tmpfs", "source": "tmpfs",
-            "options": ["nosuid", "strictatime", "mode=755", "size=65536k"] }),
-        json!({ "destination": "/dev/pts", "type": "devpts", "source": "devpts",
-            "options": ["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"] }),
-        json!({ "destination": "/dev/mqueue", "type": "mqueue", "source": "mqueue",
-            "options": ["nosuid", "noexec", "nodev"] }),
-        json!({ "destination": "/sys", "type": "sysfs", "source": "sysfs",
-            "options": ["nosuid", "noexec", "nodev", sys_mode] }),
-    ];
-    mounts.extend(cgroup_mounts(inputs, sys_mode));
-    mounts.push(bind(&shm, Path::new("/dev/shm"), false));
-    let given = |target: &str| container.mounts.iter().any(|mount| mount.target == Path::new(target));
-    let own = [("hosts", "/etc/hosts"), ("hostname", "/etc/hostname"), ("resolv.conf", "/etc/resolv.conf")];
-    for (file, target) in own.iter().filter(|(_, target)| !given(target)) {
-        mounts.push(file_of_ours(&directory.join(file), Path::new(target), container.security.read_only_root));
-    }
-    let message = container.termination_message_path.as_str();
-    if !message.is_empty() && !given(message) {
-        mounts.push(file_of_ours(inputs.message, Path::new(message), false));
-    }
-    for mount in &container.mounts {
-        mounts.push(match &mount.source {
-            MountSource::Bind(source) => {
-                let dev = mount.target.components().eq(Path::new("/dev").components());
-                let target = if dev { Path::new(LATE_DEV) } else { &mount.target };
-                let mut bound = bind(source, target, mount.read_only);
-                if mount.all_read_only {
-                    bound["options"][2] = json!("rro");
-                }
-                bound["options"][1] = json!(match mount.propagation {
-                    MountPropagation::None => "rprivate",
-                    MountPropagation::HostToContainer => "rslave",
-                    MountPropagation::Bidirectional => "rshared",
-                });
-                bound
-            }
-            MountSource::Tmpfs(size) => {
-                let mut options = vec!["nosuid".to_owned(), "nodev".to_owned(), "mode=1777".to_owned()];
-                options.extend(size.map(|bytes| format!("size={bytes}")));
-                options.push(if mount.read_only { "ro" } else { "rw" }.to_owned());
-                json!({ "destination": mount.target, "type": "tmpfs", "source": "tmpfs", "options": options })
-            }
-        });
-    }
-    mounts
-}
-
-/// The container's own groups at `/sys/fs/cgroup`.
-fn cgroup_mounts(inputs: &Inputs<'_>, mode: &str) -> Vec<Value> {
-    let target = Path::new("/sys/fs/cgroup");
-    let shared = matches!(inputs.pids, PidNamespace::Joined(_));
-    if inputs.unified && inputs.container.security.privileged {
-        // It is in the host's cgroup namespace, where a new mount would take the host's own one its options (nsdelegate).
-        return vec![bind(target, target, false)];
-    }
-    if inputs.unified || !shared {
-        let options = ["nosuid", "noexec", "nodev", "relatime", mode];
-        return vec![json!({ "destination": target, "type": "cgroup", "source": "cgroup", "options": options })];
-    }
-    // libcontainer would look its process up in the host's /proc by the pid that it has in the pod's namespace, and find
-    // another one or none.
-    let options = ["nosuid", "noexec", "nodev", "mode=755", "size=64k"];
-    let mut mounts = vec![json!({ "destination": target, "type": "tmpfs", "source": "tmpfs", "options": options })];
-    for mount in inputs.v1 {
-        if let Some(name) = mount.file_name() {
-            mounts.push(json!({
-                "destination": target.join(name),
-                "type": "bind",
-                "source": mount.join(inputs.cgroup.trim_start_matches('/')),
-                "options": ["rbind", "rprivate", "nosuid", "noexec", "nodev", mode],
-            }));
-        }
-    }
-    mounts
-}
-
-/// A file that the pod gives its containers to read or to write, and nothing else.
-fn file_of_ours(source: &Path, target: &Path, read_only: bool) -> Value {
-    let options = ["rbind", "rprivate", "nosuid", "nodev", "noexec", if read_only { "ro" } else { "rw" }];
-    json!({ "destination": target, "type": "bind", "source": source, "options": options })
-}
-
-fn bind(source: &Path, target: &Path, read_only: bool) -> Value {
-    let mode = if read_only { "ro" } else { "rw" };
-    json!({ "destination": target, "type": "bind", "source": source, "options": ["rbind", "rprivate", mode] })
 }
 
 #[cfg(test)]

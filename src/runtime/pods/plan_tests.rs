@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::*;
-use crate::border::{Limits, Mount};
+use crate::border::{Limits, Mount, MountSource};
 
 fn user() -> User {
     User { uid: 101, gid: 102, groups: vec![50], home: "/home/u".to_owned() }
@@ -24,7 +24,7 @@ fn planned_on(
     };
     let mut image = ImageConfig::default();
     change(&mut pod, &mut container, &mut image);
-    let devices = [(PathBuf::from("/dev/sda"), 'b', 8, 0)];
+    let devices = [HostDevice { path: "/dev/sda".into(), kind: 'b', major: 8, minor: 0, mode: 0o660, uid: 0, gid: 6 }];
     plan(&Inputs {
         pod: &pod,
         container: &container,
@@ -38,6 +38,7 @@ fn planned_on(
         oom_group: unified,
         v1: &["/sys/fs/cgroup/cpu,cpuacct".into(), "/sys/fs/cgroup/memory".into()],
         devices: &devices,
+        image_volumes: &[],
         app_armor: None,
     })
 }
@@ -183,7 +184,8 @@ fn limits_differ_between_hierarchies_in_who_dies_of_memory_only() {
 fn privileged_containers_get_devices_and_no_masks() {
     let spec = planned(|_, container, _| container.security.privileged = true).unwrap();
     assert!(spec["linux"]["maskedPaths"].is_null());
-    assert_eq!(spec["linux"]["devices"][0]["path"], "/dev/sda");
+    let device = &spec["linux"]["devices"][0];
+    assert_eq!([&device["path"], &device["fileMode"], &device["gid"]], [&json!("/dev/sda"), &json!(0o660), &json!(6)]);
     assert_eq!(spec["linux"]["resources"]["devices"][0]["allow"], true);
     assert_eq!(privileges(&Security { privileged: true, ..Security::default() }).capabilities, None);
 }
@@ -198,6 +200,7 @@ fn capabilities_are_added_and_dropped() {
     assert_eq!(kept(&[], &[]).len(), 14);
     assert_eq!(kept(&["CAP_NET_ADMIN"], &["ALL"]), ["NET_ADMIN"]);
     assert!(!kept(&["ALL"], &["SYS_ADMIN"]).contains(&"SYS_ADMIN".to_owned()));
+    assert_eq!(kept(&["ALL", "CHOWN", "KILL"], &["ALL", "KILL"]), ["CHOWN"], "dropping wins");
     assert!(!kept(&[], &["kill"]).contains(&"KILL".to_owned()));
 }
 
@@ -286,4 +289,24 @@ fn a_block_device_may_be_used_and_no_other_one() {
         { "allow": false, "access": "rwm" }, { "allow": true, "type": "b", "major": 7, "minor": 3, "access": "rm" },
     ]);
     assert_eq!(spec["linux"]["resources"]["devices"], expected);
+}
+
+#[test]
+fn outer_mounts_come_before_inner_ones() {
+    let spec = planned(|_, container, _| {
+        for target in ["/app/uploads", "/dev/shm", "/x/../app/", "etc", "/dev"] {
+            container.mounts.push(Mount {
+                source: MountSource::Bind(PathBuf::from("/volume")),
+                target: PathBuf::from(target),
+                read_only: false,
+                all_read_only: false,
+                propagation: MountPropagation::None,
+            });
+        }
+    })
+    .unwrap();
+    let position = |target| spec["mounts"].as_array().unwrap().iter().position(|one| one == mount(&spec, target));
+    for (outer, inner) in [("/app", "/app/uploads"), ("/etc", "/etc/resolv.conf"), ("/.host-dev", "/.host-dev/shm")] {
+        assert!(position(outer) < position(inner), "{outer}");
+    }
 }

@@ -5,12 +5,12 @@ use crate::images::{blocking, disk};
 use crate::pods::client::{self, Refused};
 use crate::pods::config::is_plain;
 use crate::pods::local::Inner;
-use crate::pods::plan::{self, Inputs, PidNamespace};
+use crate::pods::plan::{self, HostDevice, Inputs, PidNamespace};
 use crate::pods::status::{self, CONTAINER_FILE, ContainerRecord, Found, PodRecord};
 use crate::pods::users::{self, Accounts};
-use crate::pods::{app_armor, ids, log_place, pipes, seccomp, staging};
+use crate::pods::{app_armor, ids, log_place, pipes, rootfs, seccomp, staging};
 use crate::supervisor::protocol::{MESSAGE_FILE, Reply, Request, STATE_FILE, StartContainer};
-use crate::supervisor::{log_older, record};
+use crate::supervisor::{log_older, record, stage};
 use crate::sys;
 use std::fs;
 use std::io;
@@ -99,8 +99,12 @@ fn describe(
     let paths = inner.config.pod(&pod.uid);
     let directory = paths.container(id);
     let layers = inner.images.layers(&image.id)?;
-    let in_container = |error: RuntimeError| RuntimeError::Invalid(format!("{about}: {error}"));
-    let user = users::resolve(&spec.security, &image.config.user, &Accounts::read(&layers)).map_err(in_container)?;
+    let in_container = |error: RuntimeError| match error {
+        RuntimeError::Transient(why) => RuntimeError::Transient(format!("{about}: {why}")),
+        error => RuntimeError::Invalid(format!("{about}: {error}")),
+    };
+    let accounts = Accounts::read(&layers).map_err(disk(&about))?;
+    let user = users::resolve(&spec.security, &image.config.user, &accounts).map_err(in_container)?;
     if let Some(first) = first_id {
         ids::on_host(&user, *first).map_err(in_container)?;
     }
@@ -116,6 +120,13 @@ fn describe(
     let message = directory.join(MESSAGE_FILE);
     let devices = if spec.security.privileged { devices(Path::new("/dev"), pod.own_users) } else { Vec::new() };
     let pids = pid_namespace(inner, pod, spec)?;
+    rootfs::check(&layers, &spec.mounts).map_err(disk(&about))?;
+    rootfs::make_nested_mount_points(&spec.mounts, &paths.file("volumes")).map_err(disk(&about))?;
+    let root = if pod.own_users { stage::root() } else { directory.join("rootfs") };
+    let image_volumes = match spec.security.read_only_root {
+        true => rootfs::image_volumes(&image.config, &layers, &root, &directory).map_err(disk(&about))?,
+        false => Vec::new(),
+    };
     let mut config = plan::plan(&Inputs {
         pod,
         container: spec,
@@ -129,6 +140,7 @@ fn describe(
         oom_group: inner.hierarchies.oom_groups(),
         v1: &inner.hierarchies.v1_mounts(),
         devices: &devices,
+        image_volumes: &image_volumes,
         app_armor: app_armor.as_deref(),
     })?;
     let staged = if pod.own_users { staging::restage(&mut config, &paths.directory) } else { Vec::new() };
@@ -198,7 +210,7 @@ fn shared(mount: &Mount) -> Option<PathBuf> {
 }
 
 /// The host's device nodes, for a privileged container. `public`: only those that every user of the host may use.
-fn devices(directory: &Path, public: bool) -> Vec<(PathBuf, char, u64, u64)> {
+fn devices(directory: &Path, public: bool) -> Vec<HostDevice> {
     let skipped = ["pts", "shm", "fd", "mqueue", "console", ".udev", "ptmx"];
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
@@ -218,7 +230,8 @@ fn devices(directory: &Path, public: bool) -> Vec<(PathBuf, char, u64, u64)> {
             let letter = if kind.is_char_device() { 'c' } else { 'b' };
             let device = metadata.rdev();
             let (major, minor) = (nix::sys::stat::major(device), nix::sys::stat::minor(device));
-            found.push((entry.path(), letter, major, minor));
+            let (mode, uid, gid) = (metadata.mode() & 0o777, metadata.uid(), metadata.gid());
+            found.push(HostDevice { path: entry.path(), kind: letter, major, minor, mode, uid, gid });
         }
     }
     found.sort();
@@ -257,7 +270,7 @@ async fn forget(inner: &Arc<Inner>, uid: &str, found: &Found) -> Result<(), Runt
     blocking(move || {
         let pod = status::record_of(&paths, &uid)?.spec;
         log_place::unlink(&worker.config.log_dir, &pod, &run.spec.name, &run.id);
-        fs::remove_dir_all(&directory).map_err(disk(&about))?;
+        sys::remove_tree(&directory).map_err(disk(&about))?;
         worker.images.release(&directory);
         Ok(())
     })

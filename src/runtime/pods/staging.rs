@@ -19,7 +19,9 @@ pub(crate) fn restage(spec: &mut Value, directory: &Path) -> Vec<Staged> {
     };
     spec["root"]["path"] = json!(stage::root());
     for mount in spec["mounts"].as_array_mut().into_iter().flatten().filter(|mount| mount["type"] == "bind") {
-        if mount["source"].as_str().is_some_and(|source| Path::new(source).starts_with(CGROUPS)) {
+        // An image's volume is a part of the root file system, which is on the stage already.
+        let source = Path::new(mount["source"].as_str().unwrap_or_default());
+        if source.starts_with(CGROUPS) || source.starts_with(stage::root()) {
             continue;
         }
         let has = |option: &str| mount["options"].as_array().is_some_and(|all| all.contains(&json!(option)));

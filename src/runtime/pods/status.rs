@@ -1,6 +1,8 @@
 //! What is on disk of pods and containers.
 
-use crate::border::{ContainerPhase, ContainerSpec, ContainerStatus, Exit, PodSpec, PodStatus, RuntimeError};
+use crate::border::{
+    ContainerPhase, ContainerSpec, ContainerStatus, ContainerUser, Exit, PodSpec, PodStatus, RuntimeError,
+};
 use crate::images::disk;
 use crate::pods::config::{PodPaths, PodsConfig};
 use crate::pods::pidfd;
@@ -138,7 +140,9 @@ impl Found {
         let process = self.state.as_ref().and_then(|state| state.process);
         let spec = &self.record.spec;
         let image = if spec.image_digest.is_empty() { &spec.image_id } else { &spec.image_digest };
+        let user = &self.record.user;
         ContainerStatus {
+            user: Some(ContainerUser { uid: user.uid, gid: user.gid, groups: user.groups.clone() }),
             id: self.record.id.clone(),
             name: self.record.spec.name.clone(),
             attempt: self.record.spec.attempt,

@@ -1,9 +1,15 @@
 //! Who a container's process is: `runAsUser` over the image's `User`, with the image's passwd and group files.
 
 use crate::border::{RuntimeError, Security};
-use std::fs;
-use std::os::unix::fs::FileTypeExt;
-use std::path::PathBuf;
+use crate::images::merged;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+/// Largest `/etc/passwd` or `/etc/group`, in bytes.
+const MAX_ACCOUNT_FILE: u64 = 10 << 20;
+/// Largest user or group id, as in Kubernetes and runc. To setresuid(2), `u32::MAX` means "stay root".
+const MAX_ID: u32 = i32::MAX as u32;
 
 /// A resolved user.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,7 +18,7 @@ pub(crate) struct User {
     pub uid: u32,
     /// Primary group.
     pub gid: u32,
-    /// Further groups.
+    /// Supplementary groups, the primary one first.
     pub groups: Vec<u32>,
     /// Home directory.
     pub home: String,
@@ -28,37 +34,28 @@ pub(crate) struct Accounts {
 }
 
 impl Accounts {
-    /// Reads them from unpacked layers, the topmost first. Links are not followed: they may lead out of the image.
-    pub(crate) fn read(layers: &[PathBuf]) -> Self {
-        Self { passwd: find(layers, "passwd"), group: find(layers, "group") }
+    /// Reads them from unpacked layers, the topmost first. An absent file is empty.
+    pub(crate) fn read(layers: &[PathBuf]) -> io::Result<Self> {
+        Ok(Self { passwd: read(layers, "/etc/passwd")?, group: read(layers, "/etc/group")? })
     }
 }
 
-fn find(layers: &[PathBuf], name: &str) -> String {
-    for layer in layers {
-        let etc = layer.join("etc");
-        let Ok(kind) = fs::symlink_metadata(&etc) else {
-            continue;
-        };
-        if !kind.is_dir() {
-            break;
-        }
-        let path = etc.join(name);
-        match fs::symlink_metadata(&path) {
-            Ok(found) if found.is_file() => return fs::read_to_string(path).unwrap_or_default(),
-            // Deleted by this layer, or something that is not read.
-            Ok(found) if found.file_type().is_char_device() || found.is_symlink() => break,
-            _ => {}
-        }
+fn read(layers: &[PathBuf], path: &str) -> io::Result<String> {
+    let found = merged::resolve(layers, Path::new(path))?.file;
+    let Some((file, metadata)) = found.filter(|(_, metadata)| metadata.is_file()) else { return Ok(String::new()) };
+    if metadata.len() > MAX_ACCOUNT_FILE {
+        return Err(io::Error::other(format!("the image's {path} is larger than {MAX_ACCOUNT_FILE} bytes")));
     }
-    String::new()
+    let mut bytes = Vec::new();
+    File::open(file)?.read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn lines(text: &str) -> impl Iterator<Item = Vec<&str>> {
-    text.lines().map(|line| line.split(':').collect())
+    text.lines().map(|line| line.splitn(8, ':').collect())
 }
 
-/// Decides who it is.
+/// Decides who it is. A user that the image cannot provide is `Transient`: the container waits, as with containerd.
 pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts) -> Result<User, RuntimeError> {
     let (name, group) = match image_user.split_once(':') {
         Some((name, group)) => (name, Some(group)),
@@ -76,7 +73,7 @@ pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts
         (None, Err(_)) => None,
     };
     let uid = uid.ok_or_else(|| {
-        RuntimeError::Invalid(format!("user \"{wanted}\" is not in the image's /etc/passwd; set runAsUser"))
+        RuntimeError::Transient(format!("user \"{wanted}\" is not in the image's /etc/passwd; set runAsUser"))
     })?;
     let text = uid.to_string();
     let account = known.or_else(|| lines(&accounts.passwd).find(|fields| fields.get(2) == Some(&text.as_str())));
@@ -100,6 +97,14 @@ pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts
     }
     groups.sort_unstable();
     groups.dedup();
+    // As a supplementary group it survives a set-group-id program, so permissions that deny the group still hold.
+    groups.retain(|group| *group != gid);
+    groups.insert(0, gid);
+    if let Some(id) = groups.iter().chain([&uid]).find(|id| **id > MAX_ID) {
+        return Err(RuntimeError::Transient(format!(
+            "the image's user or group id {id} is larger than {MAX_ID}; set runAsUser and runAsGroup"
+        )));
+    }
     let home = account.get(5).filter(|home| !home.is_empty()).copied();
     Ok(User { uid, gid, groups, home: home.unwrap_or(if uid == 0 { "/root" } else { "/" }).to_owned() })
 }
@@ -110,7 +115,7 @@ fn group_id(group: &str, accounts: &Accounts) -> Result<u32, RuntimeError> {
     }
     let known = lines(&accounts.group).find(|fields| fields.first() == Some(&group));
     known.and_then(|fields| fields.get(2)?.parse().ok()).ok_or_else(|| {
-        RuntimeError::Invalid(format!("group \"{group}\" is not in the image's /etc/group; set runAsGroup"))
+        RuntimeError::Transient(format!("group \"{group}\" is not in the image's /etc/group; set runAsGroup"))
     })
 }
 
@@ -129,11 +134,11 @@ mod tests {
     #[test]
     fn names_numbers_and_groups() {
         for (image, expected) in [
-            ("", (0, 0, vec![], "/root")),
-            ("mysql", (101, 102, vec![50], "/var/lib/mysql")),
-            ("101", (101, 102, vec![50], "/var/lib/mysql")),
+            ("", (0, 0, vec![0], "/root")),
+            ("mysql", (101, 102, vec![102, 50], "/var/lib/mysql")),
+            ("101", (101, 102, vec![102, 50], "/var/lib/mysql")),
             ("mysql:ssl", (101, 50, vec![50], "/var/lib/mysql")),
-            ("7:8", (7, 8, vec![], "/")),
+            ("7:8", (7, 8, vec![8], "/")),
         ] {
             let user = resolve(&Security::default(), image, &accounts()).unwrap();
             let expected = User { uid: expected.0, gid: expected.1, groups: expected.2, home: expected.3.to_owned() };
@@ -150,9 +155,9 @@ mod tests {
             ..Security::default()
         };
         let user = resolve(&security, "root:root", &accounts()).unwrap();
-        assert_eq!((user.uid, user.gid, user.groups), (101, 9, vec![50, 77]));
+        assert_eq!((user.uid, user.gid, user.groups), (101, 9, vec![9, 50, 77]));
         let strict = resolve(&Security { strict_groups: true, ..security }, "root:root", &accounts()).unwrap();
-        assert_eq!((strict.uid, strict.gid, strict.groups), (101, 9, vec![77]));
+        assert_eq!((strict.uid, strict.gid, strict.groups), (101, 9, vec![9, 77]));
     }
 
     #[test]
@@ -162,5 +167,26 @@ mod tests {
         let root = Security { run_as_non_root: true, ..Security::default() };
         assert!(resolve(&root, "", &accounts()).is_err());
         assert!(resolve(&root, "101", &accounts()).is_ok());
+    }
+
+    #[test]
+    fn the_id_that_means_unchanged_does_not_pass_for_non_root() {
+        let security = Security { run_as_non_root: true, ..Security::default() };
+        let accounts = Accounts { passwd: "app:x:4294967295:1::/:/bin/sh\n".to_owned(), group: String::new() };
+        for user in ["4294967295", "app", "1:4294967295"] {
+            assert!(resolve(&security, user, &accounts).unwrap_err().to_string().contains("4294967295"), "{user}");
+        }
+    }
+
+    #[test]
+    fn account_files_may_be_links_or_latin1_but_not_huge() {
+        let layer = tempfile::tempdir().unwrap();
+        let layers = [layer.path().to_owned()];
+        std::fs::create_dir(layer.path().join("etc")).unwrap();
+        std::fs::write(layer.path().join("accounts"), b"app:x:7:8:Ren\xe9:/app:/bin/sh\n").unwrap();
+        std::os::unix::fs::symlink("/accounts", layer.path().join("etc/passwd")).unwrap();
+        assert_eq!(resolve(&Security::default(), "app", &Accounts::read(&layers).unwrap()).unwrap().uid, 7);
+        File::create(layer.path().join("etc/group")).unwrap().set_len(MAX_ACCOUNT_FILE + 1).unwrap();
+        assert!(Accounts::read(&layers).unwrap_err().to_string().contains("/etc/group is larger"));
     }
 }

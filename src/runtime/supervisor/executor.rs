@@ -8,7 +8,7 @@
 
 use crate::supervisor::seccomp::{self, Program};
 use crate::supervisor::working_dir;
-use libcontainer::oci_spec::runtime::{LinuxCapabilities, Spec};
+use libcontainer::oci_spec::runtime::{LinuxCapabilities, Mount, Spec};
 use libcontainer::syscall::syscall::create_syscall;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
 use nix::fcntl::{OFlag, openat};
@@ -154,7 +154,9 @@ impl PodExecutor {
 /// told so stays like that.
 fn settle_mounts(spec: &Spec) -> io::Result<()> {
     const NONE: Option<&str> = None;
-    for bound in spec.mounts().iter().flatten().filter(|mount| mount.typ().as_deref() == Some("bind")) {
+    let has = |bound: &Mount, option: &str| bound.options().iter().flatten().any(|own| own == option);
+    let binds = || spec.mounts().iter().flatten().filter(|mount| mount.typ().as_deref() == Some("bind"));
+    for bound in binds() {
         let mut place = bound.destination().as_path();
         if place == Path::new(LATE_DEV) {
             mount(Some(place), DEV, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
@@ -163,13 +165,15 @@ fn settle_mounts(spec: &Spec) -> io::Result<()> {
             let _ = fs::remove_dir(place);
             place = Path::new(DEV);
         }
-        let has = |option: &str| bound.options().iter().flatten().any(|own| own == option);
-        let flag = match (has("rprivate"), has("rslave")) {
+        let flag = match (has(bound, "rprivate"), has(bound, "rslave")) {
             (true, _) => MsFlags::MS_PRIVATE,
             (false, true) => MsFlags::MS_SLAVE,
             (false, false) => continue,
         };
-        let _ = mount(NONE, place, NONE, flag | MsFlags::MS_REC, NONE);
+        // Propagation that is cut off cannot be restored, so a volume inside this one that needs more keeps its own.
+        let needs_more = |inner: &Mount| has(inner, "rshared") || flag == MsFlags::MS_PRIVATE && has(inner, "rslave");
+        let spared = binds().any(|inner| inner.destination().starts_with(bound.destination()) && needs_more(inner));
+        let _ = mount(NONE, place, NONE, if spared { flag } else { flag | MsFlags::MS_REC }, NONE);
     }
     Ok(())
 }

@@ -109,5 +109,6 @@ pub(crate) fn users_handle() -> &'static str {
 pub(crate) use executor::LATE_DEV;
 pub(crate) use log::older as log_older;
 pub(crate) use output::open_pipes;
+pub(crate) use overlay::MOST_LAYERS;
 pub(crate) use seccomp::compile_profile;
 pub(crate) use server::Processes;

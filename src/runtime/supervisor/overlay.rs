@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 /// The kernel stacks no more (`OVL_MAX_STACK`).
-const MOST_LAYERS: usize = 500;
+pub(crate) const MOST_LAYERS: usize = 500;
 
 /// Mounts `directory/rootfs`. The kernel takes mount options of one page: so that the names of all layers fit into it, each is
 /// opened and named by its descriptor.

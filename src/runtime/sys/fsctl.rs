@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Makes a directory that its owner alone may enter, with those above it, or makes one that is there such a directory: what keeps
 /// Secrets, and the set-user-id programs of images, from other users of the machine. A directory that is everybody's, as `/tmp`,
@@ -78,7 +78,6 @@ pub(crate) fn set_xattr(path: &Path, name: &str, value: &[u8]) -> io::Result<()>
 }
 
 /// Reads an extended attribute; a final symbolic link is not followed.
-#[cfg(test)]
 pub(crate) fn get_xattr(path: &Path, name: &str) -> io::Result<Vec<u8>> {
     let c_path = CString::new(path.as_os_str().as_bytes())?;
     let c_name = CString::new(name)?;
@@ -87,6 +86,11 @@ pub(crate) fn get_xattr(path: &Path, name: &str) -> io::Result<Vec<u8>> {
     let read = unsafe { libc::lgetxattr(c_path.as_ptr(), c_name.as_ptr(), value.as_mut_ptr().cast(), value.len()) };
     value.truncate(usize::try_from(read).map_err(|_| super::os_error(format!("get {name}")))?);
     Ok(value)
+}
+
+/// A path that names what a descriptor has open, wherever it is by now.
+pub(crate) fn by_descriptor(file: &impl AsRawFd) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 /// Opens `path` as if `root` were `/`: no link and no `..` leads out (openat2(2), RESOLVE_IN_ROOT).
@@ -107,7 +111,7 @@ pub(crate) fn is_below_root() -> io::Result<bool> {
     if length < 0 { Err(io::Error::last_os_error()) } else { Ok(path[0] == b'/') }
 }
 
-fn resolve(root: &impl AsRawFd, path: &Path, flags: i32, how_far: u64) -> io::Result<OwnedFd> {
+pub(super) fn resolve(root: &impl AsRawFd, path: &Path, flags: i32, how_far: u64) -> io::Result<OwnedFd> {
     let mut text = path.as_os_str().as_bytes();
     if text.is_empty() {
         text = b".";

@@ -16,6 +16,7 @@ mod pipes;
 mod priority;
 mod process;
 mod readiness;
+mod remove;
 mod resend;
 mod sockets;
 mod terminal;
@@ -24,11 +25,10 @@ mod users;
 pub(crate) use arguments::show_as;
 pub(crate) use clock::{boottime, sleep_until};
 pub use frame::{ask_link, send_frame};
-#[cfg(test)]
-pub(crate) use fsctl::get_xattr;
 pub use fsctl::private_directory;
 pub(crate) use fsctl::{
-    file_lock, is_below_root, open_beneath, open_in_root, set_xattr, sync_file_system, write_atomic, write_passing,
+    by_descriptor, file_lock, get_xattr, is_below_root, open_beneath, open_in_root, set_xattr, sync_file_system,
+    write_atomic, write_passing,
 };
 pub(crate) use inotify::Inotify;
 #[cfg(test)]
@@ -48,6 +48,7 @@ pub(crate) use process::{
     PidFd, Waited, become_subreaper, children, ended_child, kill_pid, session_of, start_time, state_of, wait_child,
 };
 pub(crate) use readiness::register;
+pub(crate) use remove::remove_tree;
 pub use resend::resend_soon;
 pub(crate) use sockets::{bind_listener, connect_path, loopback_up, recv_with_fds, send_with_fds};
 pub(crate) use terminal::set_terminal_size;

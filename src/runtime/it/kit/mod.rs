@@ -25,7 +25,7 @@ pub fn hex(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn header(path: &str, kind: tar::EntryType, mode: u32, size: usize) -> tar::Header {
+pub fn header(path: &str, kind: tar::EntryType, mode: u32, size: usize) -> tar::Header {
     let mut header = tar::Header::new_gnu();
     header.set_path(path).unwrap();
     header.set_entry_type(kind);
@@ -47,6 +47,10 @@ pub struct Image {
 
 /// Debian's static busybox (package busybox-static) with its usual names, and a user.
 pub fn busybox() -> Image {
+    image(&busybox_layers())
+}
+
+pub fn busybox_layers() -> Vec<Vec<u8>> {
     let program = std::fs::read("/bin/busybox").expect("package busybox-static is installed");
     let mut base = tar::Builder::new(Vec::new());
     for (directory, mode) in [("bin/", 0o755), ("etc/", 0o755), ("tmp/", 0o1777), ("proc/", 0o555), ("gone/", 0o755)] {
@@ -66,7 +70,7 @@ pub fn busybox() -> Image {
     let mut upper = tar::Builder::new(Vec::new());
     upper.append(&header("gone/.wh.file", tar::EntryType::Regular, 0o644, 0), &[][..]).unwrap();
     upper.append(&header("bin/not-executable", tar::EntryType::Regular, 0o644, 2), &b"hi"[..]).unwrap();
-    image(&[base.into_inner().unwrap(), upper.into_inner().unwrap()])
+    vec![base.into_inner().unwrap(), upper.into_inner().unwrap()]
 }
 
 pub fn image(layers: &[Vec<u8>]) -> Image {
@@ -86,6 +90,18 @@ pub fn image_that_says(layers: &[Vec<u8>], diff_ids: &[String]) -> Image {
 
 /// An image for a system, with its layers compressed in this way.
 pub fn packed(layers: &[Vec<u8>], diff_ids: &[String], compress: impl Fn(&[u8]) -> Vec<u8>, os: &str) -> Image {
+    let run = json!({ "Env": ["PATH=/bin", "FROM_IMAGE=yes"], "Cmd": ["/bin/sh", "-c", "echo default"] });
+    configured(layers, diff_ids, compress, os, &run)
+}
+
+/// The same, with `run` as its configuration's `config` object.
+pub fn configured(
+    layers: &[Vec<u8>],
+    diff_ids: &[String],
+    compress: impl Fn(&[u8]) -> Vec<u8>,
+    os: &str,
+    run: &serde_json::Value,
+) -> Image {
     let mut blobs = BTreeMap::new();
     let mut descriptors = Vec::new();
     for layer in layers {
@@ -97,7 +113,7 @@ pub fn packed(layers: &[Vec<u8>], diff_ids: &[String], compress: impl Fn(&[u8]) 
     }
     let config = serde_json::to_vec(&json!({
         "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" }, "os": os,
-        "config": { "Env": ["PATH=/bin", "FROM_IMAGE=yes"], "Cmd": ["/bin/sh", "-c", "echo default"] },
+        "config": run,
         "rootfs": { "type": "layers", "diff_ids": diff_ids },
     }))
     .unwrap();

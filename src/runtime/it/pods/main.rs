@@ -11,6 +11,7 @@ mod output;
 mod own_network;
 mod profiles;
 mod release;
+mod rootfs;
 mod shared;
 mod shutdown;
 mod speed;

@@ -127,3 +127,25 @@ async fn follows_a_log_to_its_end() {
     let since = LogOptions { since: Some(SystemTime::now()), ..follow };
     assert_eq!(log(&pods, "a", "main", since).await, "");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_input_of_a_client_that_has_left_is_delivered() {
+    let machine = Machine::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+    let mut spec = machine.shell("main", "wc -c");
+    (spec.stdin, spec.stdin_once) = (true, true);
+    pods.start_container("a", &spec).await.unwrap();
+    let abandoned = |input: Vec<u8>| {
+        let (stdin, receiver) = mpsc::channel(1);
+        stdin.try_send(Bytes::from(input)).unwrap();
+        AttachIo { stdin: Some(receiver), stdout: Some(mpsc::channel(1).0), ..NO_IO }
+    };
+    let script = "cat >/tmp/in; cat /tmp/in && [ $(wc -c </tmp/in) = 300000 ]";
+    assert_eq!(pods.exec("a", request("main", script, false), abandoned(vec![0; 300_000])).await.unwrap(), 0);
+    // On a terminal the input ends too.
+    assert_eq!(pods.exec("a", request("main", "cat; exit 7", true), abandoned(b"line\n".to_vec())).await.unwrap(), 7);
+    pods.attach("a", "main", abandoned(vec![0; 300_000])).await.unwrap();
+    exit(&pods, "a", "main").await;
+    assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "300000\n");
+}

@@ -1,0 +1,128 @@
+//! What a container's root file system is made of: nested mounts, the image's volumes and users, devices.
+
+use crate::kit::{Machine, archive, busybox_layers, configured, exit, header, hex, log, pod, status};
+use raftsman_runtime::LocalPods;
+use raftsman_runtime::border::{
+    ContainerSpec, ContainerUser, Images as _, LogOptions, Mount, MountSource, PodSpec, Pods as _, RuntimeError,
+};
+use serde_json::{Value, json};
+use std::fs;
+use std::path::Path;
+
+fn bind(source: &Path, target: &str, read_only: bool) -> Mount {
+    let source = MountSource::Bind(source.to_owned());
+    Mount { source, target: target.into(), read_only, all_read_only: false, propagation: Default::default() }
+}
+
+/// Loads busybox with this configuration and these symbolic links; returns the image's id.
+async fn load(machine: &Machine, run: Value, links: &[(&str, &str)]) -> String {
+    let mut top = tar::Builder::new(Vec::new());
+    for (path, target) in links {
+        top.append_link(&mut header(path, tar::EntryType::Symlink, 0o777, 0), path, target).unwrap();
+    }
+    let mut layers = busybox_layers();
+    layers.push(top.into_inner().unwrap());
+    let diff_ids: Vec<String> = layers.iter().map(|layer| format!("sha256:{}", hex(layer))).collect();
+    let image = configured(&layers, &diff_ids, <[u8]>::to_vec, "linux", &run);
+    let path = machine.directory.join("custom.tar");
+    archive(&image, "custom:1", &path);
+    machine.images.load(&path).await.unwrap();
+    format!("sha256:{}", image.config_digest)
+}
+
+async fn output_of(pods: &LocalPods, uid: &str, spec: &ContainerSpec) -> String {
+    pods.start_container(uid, spec).await.unwrap();
+    exit(pods, uid, &spec.name).await;
+    log(pods, uid, &spec.name, LogOptions::default()).await
+}
+
+async fn waits_because(pods: &LocalPods, spec: &ContainerSpec) -> String {
+    match pods.start_container("a", spec).await {
+        Err(RuntimeError::Transient(why)) => why,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn volumes_nest_in_any_order_also_in_read_only_ones() {
+    let machine = Machine::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+    let (config, claim) = (pods.pod_dir("a").join("volumes/config"), machine.directory.join("claim"));
+    for (volume, text) in [(&config, "config\n"), (&claim, "claim\n")] {
+        fs::create_dir_all(volume).unwrap();
+        fs::write(volume.join("file"), text).unwrap();
+    }
+    let mut spec = machine.shell("main", "cat /app/file /app/deep/one; echo kept >/app/deep/uploads/new");
+    spec.mounts = vec![
+        bind(&claim, "/app/deep/uploads", false),
+        bind(&claim.join("file"), "/app/deep/one", true),
+        bind(&config, "/app", true),
+    ];
+    assert_eq!(output_of(&pods, "a", &spec).await, "config\nclaim\n");
+    assert_eq!(fs::read_to_string(claim.join("new")).unwrap(), "kept\n");
+
+    // A claim that is mounted read-only is not written to.
+    spec.name = "reader".to_owned();
+    spec.mounts = vec![bind(&claim, "/data", true), bind(&config, "/data/inner", true)];
+    let why = waits_because(&pods, &spec).await;
+    assert!(why.contains("\"/data/inner\" does not exist in the read-only volume at \"/data\""), "{why}");
+    assert!(!claim.join("inner").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_images_volumes_are_writable_under_a_read_only_root() {
+    let machine = Machine::new().await;
+    let pods = machine.agent().await;
+    let host = machine.directory.join("host");
+    fs::create_dir(&host).unwrap();
+    let run = json!({"Volumes": {"/": {}, "/etc": {}, "/absent": {}, "/link": {}, "/gone": {}}});
+    let image_id = load(&machine, run, &[("link", host.to_str().unwrap())]).await;
+    let script = "for d in /bin /etc /absent /link /gone; do touch $d/new 2>/dev/null && echo $d; done; head -c4 /etc/passwd; echo";
+    let mut spec = ContainerSpec { image_id, ..machine.shell("main", script) };
+    spec.security.read_only_root = true;
+    for (uid, own_users) in [("a", false), ("b", true)] {
+        if own_users && !raftsman_runtime::has_user_namespaces() {
+            continue;
+        }
+        pods.create_pod(&PodSpec { own_users, ..pod(uid) }).await.unwrap();
+        let claim = machine.directory.join(uid);
+        fs::create_dir(&claim).unwrap();
+        spec.mounts = vec![bind(&claim, "/gone", false)];
+        assert_eq!(output_of(&pods, uid, &spec).await, "/etc\n/absent\n/link\n/gone\nroot\n", "{uid}");
+        assert!(claim.join("new").exists() && !host.join("new").exists());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn images_and_mounts_that_cannot_run_wait_with_the_reason() {
+    let machine = Machine::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+    let host = machine.directory.join("host");
+    fs::create_dir(&host).unwrap();
+    for (run, link, expected) in [
+        (json!({"User": "nobody-here"}), ("x", "y"), "user \"nobody-here\" is not in"),
+        (json!({"User": "4294967295"}), ("x", "y"), "larger than"),
+        (json!({}), ("dev", host.to_str().unwrap()), "/dev is a symbolic link"),
+        (json!({}), ("data", "/"), "root directory"),
+    ] {
+        let mut spec = ContainerSpec { image_id: load(&machine, run, &[link]).await, ..machine.shell("main", "true") };
+        spec.mounts = vec![bind(&host, "/data", false)];
+        let why = waits_because(&pods, &spec).await;
+        assert!(why.contains(expected), "{why}");
+    }
+    assert_eq!(fs::read_dir(&host).unwrap().count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_privileged_user_opens_the_usual_devices_and_is_reported() {
+    let machine = Machine::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+    let mut spec = machine.shell("main", "echo x >/dev/null && grep Groups /proc/self/status");
+    (spec.security.privileged, spec.security.run_as_user) = (true, Some(101));
+    spec.security.supplemental_groups = vec![7];
+    assert_eq!(output_of(&pods, "a", &spec).await.trim(), "Groups:\t7 102");
+    assert_eq!(status(&pods, "a", "main").await.user, Some(ContainerUser { uid: 101, gid: 102, groups: vec![102, 7] }));
+}

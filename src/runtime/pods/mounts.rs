@@ -1,0 +1,148 @@
+//! The mounts of a container's OCI specification, in the order in which they are made. Pure.
+
+use crate::border::{Mount, MountPropagation, MountSource};
+use crate::pods::plan::{Inputs, PidNamespace};
+use crate::supervisor::LATE_DEV;
+use serde_json::{Value, json};
+use std::path::{Component, Path, PathBuf};
+
+/// A directory that the image declares as a `VOLUME`.
+#[derive(Debug, Clone)]
+pub(crate) struct ImageVolume {
+    pub source: PathBuf,
+    pub target: PathBuf,
+}
+
+/// A `mountPath` as an absolute path without `.` and `..`.
+pub(crate) fn normalize(path: &Path) -> PathBuf {
+    let mut normal = PathBuf::from("/");
+    for component in path.components() {
+        match component {
+            Component::Normal(name) => normal.push(name),
+            Component::ParentDir => _ = normal.pop(),
+            _ => {}
+        }
+    }
+    normal
+}
+
+/// The innermost mount that `target`, a normalized path, lies strictly below, and the path from there.
+pub(crate) fn enclosing<'a>(mounts: &'a [Mount], target: &'a Path) -> Option<(&'a Mount, &'a Path)> {
+    let below = mounts.iter().filter_map(|mount| Some((mount, target.strip_prefix(normalize(&mount.target)).ok()?)));
+    below.filter(|(_, rest)| !rest.as_os_str().is_empty()).min_by_key(|(_, rest)| rest.components().count())
+}
+
+pub(super) fn mounts(inputs: &Inputs<'_>) -> Vec<Value> {
+    let Inputs { pod, container, directory, .. } = *inputs;
+    let privileged = container.security.privileged;
+    let sys_mode = if privileged { "rw" } else { "ro" };
+    let shm = if pod.host_ipc { PathBuf::from("/dev/shm") } else { directory.join("shm") };
+    // Image volumes come first: their sources are paths in the root file system, which no other mount may redirect, and they
+    // must not hide what a claim holds at the same place.
+    let image_volume = |ImageVolume { source, target }: &ImageVolume| json!({ "destination": target, "type": "bind", "source": source, "options": ["rbind", "rw"] });
+    let mut mounts: Vec<Value> = inputs.image_volumes.iter().map(image_volume).collect();
+    mounts.extend([
+        json!({ "destination": "/proc", "type": "proc", "source": "proc", "options": ["nosuid", "noexec", "nodev"] }),
+        json!({ "destination": "/dev", "type": "tmpfs", "source": "tmpfs",
+            "options": ["nosuid", "strictatime", "mode=755", "size=65536k"] }),
+        json!({ "destination": "/dev/pts", "type": "devpts", "source": "devpts",
+            "options": ["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"] }),
+        json!({ "destination": "/dev/mqueue", "type": "mqueue", "source": "mqueue",
+            "options": ["nosuid", "noexec", "nodev"] }),
+        json!({ "destination": "/sys", "type": "sysfs", "source": "sysfs",
+            "options": ["nosuid", "noexec", "nodev", sys_mode] }),
+    ]);
+    mounts.extend(cgroup_mounts(inputs, sys_mode));
+    mounts.push(bind(&shm, Path::new("/dev/shm"), false));
+    let given = |target: &Path| container.mounts.iter().any(|mount| normalize(&mount.target) == target);
+    let read_only_root = container.security.read_only_root;
+    let own = [("hosts", "/etc/hosts"), ("hostname", "/etc/hostname"), ("resolv.conf", "/etc/resolv.conf")];
+    let own = own.map(|(file, target)| (directory.join(file), target, read_only_root));
+    let message = (inputs.message.to_owned(), container.termination_message_path.as_str(), false);
+    let mut ordered: Vec<(PathBuf, Value)> = Vec::new();
+    for (source, target, read_only) in own.into_iter().chain([message]).filter(|(_, target, _)| !target.is_empty()) {
+        let target = normalize(Path::new(target));
+        // A read-only volume has no place for the file, and shows its own.
+        if !given(&target) && !enclosing(&container.mounts, &target).is_some_and(|(outer, _)| outer.read_only) {
+            let mount = file_of_ours(&source, &target, read_only);
+            ordered.push((target, mount));
+        }
+    }
+    let replaces_dev = given(Path::new("/dev"));
+    for mount in &container.mounts {
+        let target = normalize(&mount.target);
+        let destination = match target.strip_prefix("/dev") {
+            // They move to /dev together.
+            Ok(rest) if replaces_dev => normalize(&Path::new(LATE_DEV).join(rest)),
+            _ => target.clone(),
+        };
+        ordered.push((target, volume(mount, &destination)));
+    }
+    // Shorter paths first: mounted later, an outer volume would hide an inner one.
+    ordered.sort_by_key(|(target, _)| target.components().count());
+    mounts.extend(ordered.into_iter().map(|(_, mount)| mount));
+    mounts
+}
+
+fn volume(mount: &Mount, destination: &Path) -> Value {
+    match &mount.source {
+        MountSource::Bind(source) => {
+            let mut bound = bind(source, destination, mount.read_only);
+            if mount.all_read_only {
+                bound["options"][2] = json!("rro");
+            }
+            bound["options"][1] = json!(match mount.propagation {
+                MountPropagation::None => "rprivate",
+                MountPropagation::HostToContainer => "rslave",
+                MountPropagation::Bidirectional => "rshared",
+            });
+            bound
+        }
+        MountSource::Tmpfs(size) => {
+            let mut options = vec!["nosuid".to_owned(), "nodev".to_owned(), "mode=1777".to_owned()];
+            options.extend(size.map(|bytes| format!("size={bytes}")));
+            options.push(if mount.read_only { "ro" } else { "rw" }.to_owned());
+            json!({ "destination": destination, "type": "tmpfs", "source": "tmpfs", "options": options })
+        }
+    }
+}
+
+/// The container's own groups at `/sys/fs/cgroup`.
+fn cgroup_mounts(inputs: &Inputs<'_>, mode: &str) -> Vec<Value> {
+    let target = Path::new("/sys/fs/cgroup");
+    let shared = matches!(inputs.pids, PidNamespace::Joined(_));
+    if inputs.unified && inputs.container.security.privileged {
+        // It is in the host's cgroup namespace, where a new mount would take the host's own one its options (nsdelegate).
+        return vec![bind(target, target, false)];
+    }
+    if inputs.unified || !shared {
+        let options = ["nosuid", "noexec", "nodev", "relatime", mode];
+        return vec![json!({ "destination": target, "type": "cgroup", "source": "cgroup", "options": options })];
+    }
+    // libcontainer would look its process up in the host's /proc by the pid that it has in the pod's namespace, and find
+    // another one or none.
+    let options = ["nosuid", "noexec", "nodev", "mode=755", "size=64k"];
+    let mut mounts = vec![json!({ "destination": target, "type": "tmpfs", "source": "tmpfs", "options": options })];
+    for mount in inputs.v1 {
+        if let Some(name) = mount.file_name() {
+            mounts.push(json!({
+                "destination": target.join(name),
+                "type": "bind",
+                "source": mount.join(inputs.cgroup.trim_start_matches('/')),
+                "options": ["rbind", "rprivate", "nosuid", "noexec", "nodev", mode],
+            }));
+        }
+    }
+    mounts
+}
+
+/// A file that the pod gives its containers to read or to write, and nothing else.
+fn file_of_ours(source: &Path, target: &Path, read_only: bool) -> Value {
+    let options = ["rbind", "rprivate", "nosuid", "nodev", "noexec", if read_only { "ro" } else { "rw" }];
+    json!({ "destination": target, "type": "bind", "source": source, "options": options })
+}
+
+fn bind(source: &Path, target: &Path, read_only: bool) -> Value {
+    let mode = if read_only { "ro" } else { "rw" };
+    json!({ "destination": target, "type": "bind", "source": source, "options": ["rbind", "rprivate", mode] })
+}

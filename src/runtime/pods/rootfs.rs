@@ -1,0 +1,95 @@
+//! Prepares and checks a container's mount points before libcontainer mounts on them.
+
+use crate::border::{ImageConfig, Mount, MountSource};
+use crate::images::merged;
+use crate::pods::mounts::{ImageVolume, enclosing, normalize};
+use crate::{parts, sys};
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// In a container's directory: the volumes that its image declares and has no directory for.
+pub(crate) const EMPTY_VOLUMES: &str = "volumes";
+const MAX_IMAGE_VOLUMES: usize = 256;
+
+/// Refuses layouts for which libcontainer would follow the image's or a volume's links on the host: it populates `/dev` by path
+/// before it changes the root.
+pub(crate) fn check(layers: &[PathBuf], mounts: &[Mount]) -> io::Result<()> {
+    if merged::resolve(layers, Path::new("/dev"))?.path != Path::new("/dev") {
+        return Err(io::Error::other("the image's /dev is a symbolic link; it must be a directory"));
+    }
+    for mount in mounts {
+        let target = normalize(&mount.target);
+        if enclosing(mounts, &target).is_none() && merged::resolve(layers, &target)?.path == Path::new("/") {
+            return Err(io::Error::other(format!("mountPath {:?} is the container's root directory", mount.target)));
+        }
+    }
+    Ok(())
+}
+
+/// Mounts that keep the image's `VOLUME` directories writable under a read-only root. One that the image has is bound onto itself
+/// below `root`, where the supervisor mounts the root file system, so nothing is copied. `container` is the container's directory.
+pub(crate) fn image_volumes(
+    image: &ImageConfig,
+    layers: &[PathBuf],
+    root: &Path,
+    container: &Path,
+) -> io::Result<Vec<ImageVolume>> {
+    if image.volumes.len() > MAX_IMAGE_VOLUMES {
+        return Err(io::Error::other(format!("the image declares more than {MAX_IMAGE_VOLUMES} volumes")));
+    }
+    let (mut present, mut absent) = (Vec::new(), Vec::new());
+    for declared in &image.volumes {
+        // The source is opened on the host, so it must be free of the image's links.
+        let merged::Resolved { path: target, file } = merged::resolve(layers, Path::new(declared))?;
+        let relative = target.strip_prefix("/").unwrap_or(&target);
+        match file {
+            Some((_, metadata)) if metadata.is_dir() => {
+                present.push(ImageVolume { source: root.join(relative), target })
+            }
+            None if target.parent().is_some() => {
+                let source = container.join(EMPTY_VOLUMES).join(absent.len().to_string());
+                fs::create_dir_all(&source)?;
+                absent.push(ImageVolume { source, target });
+            }
+            _ => {}
+        }
+    }
+    present.append(&mut absent);
+    Ok(present)
+}
+
+/// Creates the mount points of mounts that lie inside a read-only one, if that is a volume of the pod's own, below `own_volumes`:
+/// a ConfigMap, for example. Any other read-only volume is not written to and must have them already.
+pub(crate) fn make_nested_mount_points(mounts: &[Mount], own_volumes: &Path) -> io::Result<()> {
+    for inner in mounts {
+        let target = normalize(&inner.target);
+        let Some((outer, relative)) = enclosing(mounts, &target) else { continue };
+        let (true, MountSource::Bind(volume)) = (outer.read_only, &outer.source) else { continue };
+        let found = sys::open_beneath(&parts::nix_open(volume)?, relative, libc::O_PATH);
+        // A link that leads out of the volume is resolved in the container, later.
+        if !found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+            continue;
+        }
+        let is_file = matches!(&inner.source, MountSource::Bind(source) if source.exists() && !source.is_dir());
+        let made = match volume.starts_with(own_volumes) {
+            true => make(volume, relative, is_file),
+            false => Err(io::Error::other("create it in that volume, or mount elsewhere")),
+        };
+        made.map_err(|error| {
+            let outer = &outer.target;
+            io::Error::other(format!(
+                "mount point {target:?} does not exist in the read-only volume at {outer:?}: {error}"
+            ))
+        })?;
+    }
+    Ok(())
+}
+
+fn make(volume: &Path, relative: &Path, is_file: bool) -> io::Result<()> {
+    let (true, Some(parent), Some(name)) = (is_file, relative.parent(), relative.file_name()) else {
+        return parts::open_part(volume, relative).map(drop);
+    };
+    let parent = parts::open_part(volume, parent)?;
+    File::create_new(sys::by_descriptor(&parent).join(name)).map(drop)
+}
