@@ -27,6 +27,10 @@ use tokio_tungstenite::tungstenite::{Message, client::IntoClientRequest as _};
 /// KiB that the command `much` prints.
 const MUCH: usize = 1500;
 
+/// Bytes of input that the command `count` has got when its client's end is reported.
+static COUNTED: std::sync::LazyLock<tokio::sync::watch::Sender<Option<usize>>> =
+    std::sync::LazyLock::new(|| tokio::sync::watch::Sender::new(None));
+
 /// A node that answers with what it was asked, and always uses the same.
 struct Echo(StatsResponse);
 
@@ -64,6 +68,16 @@ impl Agent for Echo {
         };
         let (sender, receiver) = tokio::sync::mpsc::channel(8);
         tokio::spawn(async move {
+            if start.command == ["count"] {
+                let mut count = 0;
+                while let Ok(Some(StreamInput { input: Some(Input::Stdin(data)) })) = inputs.message().await {
+                    count += data.len();
+                }
+                let detached =
+                    matches!(inputs.message().await, Ok(Some(StreamInput { input: Some(Input::Detach(true)) })));
+                COUNTED.send_replace(Some(if detached && !sender.is_closed() { count } else { 0 }));
+                return;
+            }
             if start.command == ["much"] {
                 // Reads nothing, says much, and is gone.
                 for _ in 0..MUCH {
@@ -203,12 +217,24 @@ async fn a_node_s_metrics_are_where_prometheus_looks_for_them() {
     let said = c.send("GET", "/api/v1/nodes/n1/proxy/metrics", &[], "").await;
     assert_eq!((said.code, &said.body[..]), (200, &b"asked_total 1\n"[..]));
     for (method, path, code) in [
-        ("GET", "n1/proxy/pods", 404),
+        ("GET", "n1/proxy/configz", 404),
+        ("GET", "none/proxy/pods", 404),
         ("POST", "n1/proxy/metrics", 404),
         ("GET", "n2/proxy/metrics", 503),
         ("GET", "none/proxy/metrics", 404),
     ] {
         assert_eq!(c.send(method, &format!("/api/v1/nodes/{path}"), &[], "").await.code, code, "{method} {path}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_s_pods_are_listed_at_the_kubelet_s_path() {
+    let c = client().await;
+    pod_on_echo(&c.front.api).await;
+    pod(&c.front.api, "q", "n2").await;
+    for node in ["n1", "n1:10250"] {
+        let list = c.get(&format!("/api/v1/nodes/{node}/proxy/pods")).await;
+        assert_eq!((list["kind"].as_str(), names(&list)), (Some("PodList"), vec!["p"]));
     }
 }
 
@@ -294,6 +320,22 @@ async fn exec_carries_channels_both_ways() {
     let status: Value = serde_json::from_slice(&got[3][1..]).unwrap();
     assert_eq!((got[3][0], status["reason"].as_str()), (3, Some("NonZeroExitCode")));
     assert_eq!(status["details"]["causes"][0]["message"], "3");
+}
+
+#[tokio::test]
+async fn exec_delivers_all_input_of_a_client_that_closes_at_once() {
+    let server = running().await;
+    pod_on_echo(&server.api).await;
+    let path = "/api/v1/namespaces/default/pods/p/exec?command=count&stdin=1&stdout=1";
+    let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
+    request.headers_mut().insert("sec-websocket-protocol", "v4.channel.k8s.io".parse().unwrap());
+    let stream = server.connect(server.admin(), b"http/1.1").await;
+    let (mut socket, _) = tokio_tungstenite::client_async(request, stream).await.unwrap();
+    for _ in 0..64 {
+        socket.send(Message::Binary(vec![0; 1 + (64 << 10)].into())).await.unwrap();
+    }
+    socket.close(None).await.unwrap();
+    assert_eq!(*COUNTED.subscribe().wait_for(Option::is_some).await.unwrap(), Some(4 << 20));
 }
 
 /// Everything that a WebSocket says until it closes, and the sub-protocol that was chosen.

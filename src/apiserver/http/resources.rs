@@ -255,8 +255,12 @@ where
                 let text = usage::figures(front, &path.name).await?;
                 Ok(answer::bytes(200, "text/plain; version=0.0.4; charset=utf-8", text))
             }
+            (Verb::Get, "/pods" | "/pods/") => {
+                Ok(answer::bytes(200, "application/json", usage::node_pods(front, &path.name).await?))
+            }
             _ => Err(Status {
-                message: "of a kubelet's pages, nodes have /metrics only; metrics.k8s.io says what pods use".to_owned(),
+                message: "of a kubelet's pages, nodes have /metrics and /pods; metrics.k8s.io says what pods use"
+                    .to_owned(),
                 ..missing()
             }),
         };

@@ -1,6 +1,7 @@
 //! `pods/exec` and `pods/attach` over SPDY: a stream for each of a command's ends.
 
 use super::channels::{broken, exited, resized};
+use super::detach::{detach, discard};
 use super::spdy::{Opened, Output};
 use raftsman_proto::v1::stream_input::Input;
 use raftsman_proto::v1::stream_output::Output as Said;
@@ -37,7 +38,7 @@ impl Command {
         self,
         mut opened: mpsc::Receiver<Opened>,
         to_node: mpsc::Sender<StreamInput>,
-        outputs: tonic::Streaming<StreamOutput>,
+        mut outputs: tonic::Streaming<StreamOutput>,
         shutdown: CancellationToken,
     ) {
         let mut streams: HashMap<String, Opened> = HashMap::new();
@@ -51,22 +52,36 @@ impl Command {
         if !tokio::time::timeout(OPENING, opening).await.unwrap_or(false) {
             return;
         }
-        if let Some(stdin) = streams.remove("stdin") {
-            tokio::spawn(type_in(stdin, to_node.clone()));
-        }
+        let typing = streams.remove("stdin").map(|stdin| tokio::spawn(type_in(stdin, to_node.clone())));
         if let Some(sizes) = streams.remove("resize") {
             tokio::spawn(resize(sizes, to_node.clone()));
         }
         let ends = ["error", "stdout", "stderr"].map(|name| streams.get(name).map(|stream| stream.output.clone()));
-        tokio::select! {
-            () = self.told(&ends, outputs) => {}
+        let finished = tokio::select! {
+            finished = self.told(&ends, &mut outputs) => finished,
             // Nothing more is opened: the client is gone.
-            _ = opened.recv() => {}
+            _ = opened.recv() => false,
+            () = shutdown.cancelled() => true,
+        };
+        if finished {
+            return;
+        }
+        let deliver = async {
+            if let Some(typing) = typing {
+                let _ = typing.await;
+            }
+            detach(&to_node).await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = deliver => {}
+            () = discard(&mut outputs) => {}
             () = shutdown.cancelled() => {}
         }
     }
 
-    async fn told(&self, ends: &[Option<Output>; 3], mut outputs: tonic::Streaming<StreamOutput>) {
+    /// Returns `false` if the client disconnects before the command has ended.
+    async fn told(&self, ends: &[Option<Output>; 3], outputs: &mut tonic::Streaming<StreamOutput>) -> bool {
         let [error, stdout, stderr] = ends;
         let status = loop {
             let (to, data) = match outputs.message().await {
@@ -83,7 +98,7 @@ impl Command {
             if let Some(to) = to
                 && !to.send(&data).await
             {
-                return;
+                return false;
             }
         };
         if let Some(error) = error {
@@ -99,6 +114,7 @@ impl Command {
         for end in [stdout, stderr, error].into_iter().flatten() {
             end.close().await;
         }
+        true
     }
 }
 

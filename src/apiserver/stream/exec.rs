@@ -2,6 +2,7 @@
 
 use super::channels::{Dialect, PROTOCOLS, STATUS, STDERR, STDOUT};
 use super::commands::{self, Command};
+use super::detach::{detach, discard};
 use super::place::{self, Place};
 use super::socket::{Socket, handshake};
 use super::spdy;
@@ -70,10 +71,9 @@ pub(crate) async fn connect(
     let (to_node, outputs) = begin(front, &place, start, attached).await?;
     let shutdown = front.shutdown.clone();
     Ok(handshake.accept(move |mut socket| async move {
-        // Tells the client that the connection stands.
-        if socket.send(dialect.message(greeted, &[])).await.is_ok() {
-            relay(socket, dialect, to_node, outputs, attached, shutdown).await;
-        }
+        // Tells the client that the connection stands. One that has left already may have sent input.
+        let _ = socket.send(dialect.message(greeted, &[])).await;
+        relay(socket, dialect, to_node, outputs, attached, shutdown).await;
     }))
 }
 
@@ -126,6 +126,7 @@ async fn relay(
 ) {
     let (mut to_client, mut from_client) = socket.split();
     let mut pings = tokio::time::interval(PINGS);
+    let disconnected = CancellationToken::new();
     let reading = async {
         while let Some(Ok(message)) = from_client.next().await {
             let bytes = match message {
@@ -141,28 +142,37 @@ async fn relay(
                 std::future::pending::<()>().await;
             }
         }
+        disconnected.cancel();
+        detach(&to_node).await;
+        std::future::pending::<()>().await;
     };
     let writing = async {
-        loop {
-            tokio::select! {
-                output = outputs.message() => {
-                    let (message, last) = match output {
-                        Ok(Some(output)) => dialect.output(output),
-                        // An attached client has seen all output; how the container ended stands in the pod's status.
-                        Ok(None) if attached => (dialect.exited(0), true),
-                        Ok(None) => (dialect.broken("the node ended the stream without an exit code"), true),
-                        Err(status) => (dialect.broken(status.message()), true),
-                    };
-                    let failed = match message {
-                        Some(message) => to_client.send(message).await.is_err(),
-                        None => false,
-                    };
-                    if failed || last {
-                        break;
+        let forward = async {
+            loop {
+                tokio::select! {
+                    output = outputs.message() => {
+                        let (message, last) = match output {
+                            Ok(Some(output)) => dialect.output(output),
+                            // An attached client has seen all output; how the container ended stands in the pod's status.
+                            Ok(None) if attached => (dialect.exited(0), true),
+                            Ok(None) => (dialect.broken("the node ended the stream without an exit code"), true),
+                            Err(status) => (dialect.broken(status.message()), true),
+                        };
+                        let failed = match message {
+                            Some(message) => to_client.send(message).await.is_err(),
+                            None => false,
+                        };
+                        if failed || last {
+                            break !failed;
+                        }
                     }
+                    _ = pings.tick() => if to_client.send(Message::Ping(Default::default())).await.is_err() { break false },
                 }
-                _ = pings.tick() => if to_client.send(Message::Ping(Default::default())).await.is_err() { break },
             }
+        };
+        if disconnected.run_until_cancelled(forward).await != Some(true) {
+            discard(&mut outputs).await;
+            return false;
         }
         to_client.send(super::socket::goodbye()).await.is_ok()
     };

@@ -3,6 +3,7 @@
 mod channelled;
 mod channels;
 mod commands;
+mod detach;
 mod events;
 mod exec;
 mod forward;

@@ -3,6 +3,9 @@
 
 mod ask;
 mod metrics;
+mod node_pods;
+
+pub(crate) use node_pods::node_pods;
 
 use crate::http::Front;
 use crate::read::Filter;

@@ -3,14 +3,15 @@
 use super::agent::{failed, status};
 use crate::contain::caught;
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, StreamExt as _};
 use raftsman_proto::v1::stream_input::Input;
 use raftsman_proto::v1::stream_output::Output;
 use raftsman_proto::v1::{StreamInput, StreamOutput, StreamStart};
 use raftsman_runtime::border::{AttachIo, RuntimeError, TerminalSize};
 use std::pin::Pin;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Status, Streaming};
 
@@ -54,11 +55,12 @@ pub(super) fn wires(start: &StreamStart) -> (AttachIo, Wires) {
 }
 
 async fn feed(
-    mut inputs: Streaming<StreamInput>,
+    mut inputs: impl Stream<Item = Result<StreamInput, Status>> + Unpin,
     mut stdin: Option<mpsc::Sender<Bytes>>,
     resize: Option<mpsc::Sender<TerminalSize>>,
+    detached: CancellationToken,
 ) {
-    while let Ok(Some(message)) = inputs.message().await {
+    while let Some(Ok(message)) = inputs.next().await {
         match message.input {
             Some(Input::Stdin(data)) => {
                 if let Some(sender) = &stdin
@@ -75,7 +77,8 @@ async fn feed(
                     let _ = resize.try_send(TerminalSize { width: part(size.width), height: part(size.height) });
                 }
             }
-            Some(Input::StdinClosed(false) | Input::Start(_)) | None => {}
+            Some(Input::Detach(true)) => return detached.cancel(),
+            Some(Input::StdinClosed(false) | Input::Detach(false) | Input::Start(_)) | None => {}
         }
     }
 }
@@ -93,37 +96,70 @@ async fn pump(
     }
 }
 
-/// Runs `work` between the two; its exit code, if it has one, is the last message. When the caller goes away, it ends.
+/// Runs `work` between the two; its exit code, if it has one, is the last message. When the caller goes away, `work` still gets
+/// all input that has arrived, then its end, and runs on.
 pub(super) fn run(
-    inputs: Streaming<StreamInput>,
+    inputs: impl Stream<Item = Result<StreamInput, Status>> + Unpin + Send + 'static,
     wires: Wires,
     work: impl Future<Output = Result<Option<i32>, RuntimeError>> + Send + 'static,
 ) -> Outputs {
+    let Wires { stdin, stdout, stderr, resize } = wires;
     let (sink, outputs) = mpsc::channel(QUEUE);
-    let feeder = AbortOnDropHandle::new(tokio::spawn(feed(inputs, wires.stdin, wires.resize)));
+    let (finished, last) = oneshot::channel();
+    let detached = CancellationToken::new();
+    let feeder = AbortOnDropHandle::new(tokio::spawn(feed(inputs, stdin, resize, detached.clone())));
     tokio::spawn(async move {
-        let done = async {
-            let ((), (), result) = tokio::join!(
-                pump(wires.stdout, Output::Stdout, &sink),
-                pump(wires.stderr, Output::Stderr, &sink),
-                work
-            );
-            result
-        };
-        let result = tokio::select! {
-            result = caught(done) => result,
-            () = sink.closed() => return,
-        };
-        drop(feeder);
-        let last = match result {
+        let last = match caught(work).await {
             Ok(Ok(Some(code))) => Some(Ok(StreamOutput { output: Some(Output::ExitCode(code)) })),
             Ok(Ok(None)) => None,
             Ok(Err(error)) => Some(Err(status(&error))),
             Err(panic) => Some(Err(failed(panic.log("", "running a command or attaching to a container")))),
         };
-        if let Some(last) = last {
-            let _ = sink.send(last).await;
+        drop(feeder);
+        let _ = finished.send(last);
+    });
+    tokio::spawn(async move {
+        let respond = async {
+            tokio::join!(pump(stdout, Output::Stdout, &sink), pump(stderr, Output::Stderr, &sink));
+            if let Ok(Some(last)) = last.await {
+                let _ = sink.send(last).await;
+            }
+        };
+        tokio::select! {
+            () = respond => {}
+            () = sink.closed() => {}
+            () = detached.cancelled() => {}
         }
     });
     Box::pin(ReceiverStream::new(outputs))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    #[tokio::test]
+    async fn a_command_outlives_its_client_and_gets_all_input() {
+        // A master says that the client has left, or the call is cancelled.
+        for detaches in [true, false] {
+            let (io, wires) = wires(&StreamStart { stdin: true, stdout: true, ..StreamStart::default() });
+            let chunks = std::iter::repeat_n(Input::Stdin(Bytes::from_static(b"x")), QUEUE);
+            let inputs = chunks.chain(detaches.then_some(Input::Detach(true)));
+            let inputs = futures::stream::iter(inputs.map(|input| Ok(StreamInput { input: Some(input) })));
+            let (report, received) = oneshot::channel();
+            let work = async move {
+                let AttachIo { stdin, stdout, .. } = io;
+                stdout.unwrap().closed().await;
+                report.send(ReceiverStream::new(stdin.unwrap()).count().await).unwrap();
+                Ok(Some(0))
+            };
+            let mut outputs = run(inputs, wires, work);
+            if detaches {
+                assert!(outputs.next().await.is_none(), "the response ends while the command runs");
+            }
+            drop(outputs);
+            assert_eq!(received.await.unwrap(), QUEUE);
+        }
+    }
 }

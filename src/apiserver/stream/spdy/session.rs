@@ -98,10 +98,9 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
             if let Some(id) = ended {
                 inputs.remove(&id);
             }
-            if let Some(answer) = answer
-                && frames.send(answer).await.is_err()
-            {
-                return;
+            if let Some(answer) = answer {
+                // A client that has left may still have input to be read.
+                let _ = frames.send(answer).await;
             }
         }
     });

@@ -1,0 +1,19 @@
+//! What happens to an exec or attach session when its client disconnects: the input is delivered, and the command runs on.
+
+use raftsman_proto::v1::stream_input::Input;
+use raftsman_proto::v1::{StreamInput, StreamOutput};
+use tokio::sync::mpsc;
+
+/// Ends the input, after all that the client has sent.
+pub(super) async fn detach(to_node: &mpsc::Sender<StreamInput>) {
+    for input in [Input::StdinClosed(true), Input::Detach(true)] {
+        // An error means that the command has ended.
+        let _ = to_node.send(StreamInput { input: Some(input) }).await;
+    }
+}
+
+/// Discards output until the node ends the stream, which confirms that it holds all input. Dropping the stream earlier would
+/// cancel the input that is still on its way. A node that does not know `detach` ends it when the command exits.
+pub(super) async fn discard(outputs: &mut tonic::Streaming<StreamOutput>) {
+    while let Ok(Some(_)) = outputs.message().await {}
+}

@@ -1,0 +1,26 @@
+//! The kubelet's `/pods` page, served from the store: a node's pods with the status that it last reported.
+
+use crate::http::Front;
+use crate::write::store_error;
+use raftsman_api::status::Status;
+use raftsman_state::{Key, Resource};
+
+/// The index of pods by `spec.nodeName`.
+const POD_NODE: &str = "pod-node";
+
+/// The `PodList` of `NAME` or `NAME:PORT`, as JSON.
+///
+/// # Errors
+/// 404 without such a node.
+pub(crate) async fn node_pods(front: &Front, name: &str) -> Result<Vec<u8>, Status> {
+    let node = name.split_once(':').map_or(name, |(node, _port)| node);
+    let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
+    if view.get(&Key::new(&Resource::from("nodes"), "", node)).is_none() {
+        return Err(Status::not_found("", "nodes", node));
+    }
+    let pods = Resource::from("pods");
+    let items: Vec<&[u8]> =
+        view.by_index(POD_NODE, node).filter(|pod| pod.key.resource == pods).map(|pod| &pod.json[..]).collect();
+    let head = br#"{"kind":"PodList","apiVersion":"v1","metadata":{},"items":["#;
+    Ok([&head[..], &items.join(&b',')[..], b"]}"].concat())
+}
