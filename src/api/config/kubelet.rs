@@ -89,6 +89,13 @@ pub struct KubeletConfig {
     /// More handlers of RuntimeClasses that mean the built-in runtime. A kubelet has this of its runtime's configuration.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub runtime_handlers: Vec<String>,
+    /// Most pods on the node; 110 when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_pods: Option<u32>,
+    /// Sysctls that pods may set besides the safe ones: names, or prefixes that end in `*`. When absent, as in configurations
+    /// that are older than this field, every namespaced one is allowed; [`Self::usual`] allows none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub allowed_unsafe_sysctls: Option<Vec<String>>,
 }
 
 /// When images go that nobody uses.
@@ -143,7 +150,7 @@ impl KubeletConfig {
     /// What a new host begins with.
     pub fn usual() -> Self {
         let hard = USUAL.map(|(signal, least)| (signal.to_owned(), least.to_owned())).into();
-        Self { eviction_hard: Some(hard), ..Self::default() }
+        Self { eviction_hard: Some(hard), allowed_unsafe_sysctls: Some(Vec::new()), ..Self::default() }
     }
 
     /// [`Self::eviction_hard`], if there is any.
@@ -231,6 +238,17 @@ impl KubeletConfig {
         let handlers = self.runtime_handlers.iter().filter(|name| !crate::format::dns_label(name).is_empty());
         problems
             .extend(handlers.map(|name| format!("kubelet.runtimeHandlers: {name:?} is no DNS label, as handlers are")));
+        if self.max_pods == Some(0) {
+            problems.push("kubelet.maxPods: at least 1; leave it out for 110".to_owned());
+        }
+        for pattern in self.allowed_unsafe_sysctls.iter().flatten() {
+            let name = pattern.strip_suffix('*').unwrap_or(pattern);
+            if name.contains('*') || crate::pod::sysctl_sharing(&Default::default(), name).is_none() {
+                problems.push(format!(
+                    "kubelet.allowedUnsafeSysctls: {pattern:?} is not a namespaced sysctl or a prefix of such, as net.core.*"
+                ));
+            }
+        }
         let images = self.image_collection();
         if images.high > 100 || images.low >= images.high {
             problems.push(format!(
@@ -295,6 +313,8 @@ mod tests {
             ("{imageGCHighThresholdPercent: 80}", "imageGCLowThresholdPercent"),
             ("{imageGCHighThresholdPercent: 101}", "imageGCLowThresholdPercent"),
             ("{imageMaximumGCAge: 1m}", "imageMaximumGCAge"),
+            ("{maxPods: 0}", "maxPods"),
+            ("{allowedUnsafeSysctls: ['net.*', kernel.panic]}", "allowedUnsafeSysctls: \"kernel.panic\""),
             ("{serializeImagePulls: true, maxParallelImagePulls: 2}", "maxParallelImagePulls"),
         ] {
             let problems = read(text).problems();

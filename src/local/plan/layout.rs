@@ -413,6 +413,7 @@ impl LocalCluster {
             kubelet: KubeletConfig {
                 eviction_hard: Some([("memory.available".to_owned(), "100Mi".to_owned())].into()),
                 image_gc_high_threshold_percent: Some(100),
+                allowed_unsafe_sysctls: Some(Vec::new()),
                 ..KubeletConfig::default()
             },
             static_pod_path: None,

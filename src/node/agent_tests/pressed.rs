@@ -53,3 +53,12 @@ async fn a_container_that_writes_more_than_it_may_is_evicted() {
     assert!(condition(&status, "DisruptionTarget").is_none(), "it is its own fault: {status}");
     agent.stop().await;
 }
+
+#[test]
+fn an_annotation_does_not_exempt_a_pod_from_eviction() {
+    let mut claims = pod("p1", json!({}));
+    claims["metadata"]["annotations"] = json!({"kubernetes.io/config.source": "file"});
+    let (mut world, name) = (crate::world::World::default(), ("default".to_owned(), "p1".to_owned()));
+    world.put("pods", &name, claims.to_string().as_bytes()).unwrap();
+    assert!(!crate::pressure::is_critical(world.pod(&name).unwrap()));
+}

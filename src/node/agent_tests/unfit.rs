@@ -55,3 +55,23 @@ async fn a_profile_of_the_node_is_asked_for_only_where_there_is_app_armor() {
     }
     agent.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unsafe_sysctls_need_the_nodes_consent() {
+    let mut bench = Bench::new();
+    bench.kubelet.allowed_unsafe_sysctls = Some(vec!["net.core.*".to_owned()]);
+    let master = bench.master().await;
+    node(&master);
+    let agent = bench.agent(&[&master]);
+    for (uid, sysctl, phase) in [
+        ("safe", "kernel/shm_rmid_forced", "Running"),
+        ("listed", "net.core.somaxconn", "Running"),
+        ("unlisted", "kernel.msgmax", "Failed"),
+    ] {
+        let mut pod = pod(uid, json!({}));
+        pod["spec"]["securityContext"] = json!({"sysctls": [{"name": sysctl, "value": "1"}]});
+        master.put("pods", "default", uid, pod);
+        assert_eq!(bench.phase(uid, phase).await["reason"] == "SysctlForbidden", phase == "Failed");
+    }
+    agent.stop().await;
+}

@@ -8,6 +8,6 @@ mod storage;
 
 pub use machine::Machine;
 pub use network::{say_reach, say_unavailable};
-pub use node::{node_object, says};
+pub use node::{allocatable, node_object, says};
 pub use pressure::{say_leaving, say_pressure};
 pub use storage::say_drivers;

@@ -4,8 +4,8 @@ use super::Machine;
 use crate::time::seconds;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
-    ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeRuntimeHandler,
-    NodeRuntimeHandlerFeatures, NodeStatus, NodeSystemInfo,
+    ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeFeatures,
+    NodeRuntimeHandler, NodeRuntimeHandlerFeatures, NodeStatus, NodeSystemInfo,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -17,28 +17,28 @@ use raftsman_api::version::GIT as VERSION;
 use raftsman_runtime::border::ImageInfo;
 use std::collections::BTreeMap;
 
-const MOST_PODS: u32 = 110;
+const DEFAULT_MAX_PODS: u32 = 110;
 const MOST_IMAGES: usize = 50;
 const MOST_NAMES: usize = 5;
 
-fn resources(machine: &Machine) -> BTreeMap<String, Quantity> {
+fn resources(machine: &Machine, kubelet: &KubeletConfig) -> BTreeMap<String, Quantity> {
     let quantity = |text: String| Quantity(text);
     BTreeMap::from([
         ("cpu".to_owned(), quantity(machine.cpus.to_string())),
         ("memory".to_owned(), quantity(format!("{}Ki", machine.memory / 1024))),
         ("ephemeral-storage".to_owned(), quantity(format!("{}Ki", machine.disk / 1024))),
-        ("pods".to_owned(), quantity(MOST_PODS.to_string())),
+        ("pods".to_owned(), quantity(kubelet.max_pods.unwrap_or(DEFAULT_MAX_PODS).to_string())),
     ])
 }
 
 /// What pods may ask for: what the machine has, without what is kept for others and what must stay free.
-fn allocatable(machine: &Machine, kubelet: &KubeletConfig) -> BTreeMap<String, Quantity> {
+pub fn allocatable(machine: &Machine, kubelet: &KubeletConfig) -> BTreeMap<String, Quantity> {
     let hard = kubelet.hard();
     let free = |signal: &str, capacity: u64| {
         let least = hard.get(signal).and_then(|text| Threshold::parse(text));
         Amount::bytes(i64::try_from(least.map_or(0, |least| least.of(capacity))).unwrap_or(i64::MAX))
     };
-    let mut all = resources(machine);
+    let mut all = resources(machine, kubelet);
     for (name, amount) in &mut all {
         let kept = [&kubelet.system_reserved, &kubelet.kube_reserved].into_iter().filter_map(|kept| kept.get(name));
         let mut kept = kept.filter_map(|text| text.parse().ok()).fold(Amount::default(), |sum, more| sum + more);
@@ -131,7 +131,7 @@ pub fn node_object(
                 .collect(),
         ),
         allocatable: Some(allocatable(machine, &config.kubelet)),
-        capacity: Some(resources(machine)),
+        capacity: Some(resources(machine, &config.kubelet)),
         conditions: Some(vec![
             condition(
                 "MemoryPressure",
@@ -147,6 +147,7 @@ pub fn node_object(
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(config.ports.node) }),
         }),
+        features: Some(NodeFeatures { supplemental_groups_policy: Some(true) }),
         images: Some(images.collect()),
         node_info: Some(NodeSystemInfo {
             architecture: machine.arch.clone(),
@@ -194,6 +195,7 @@ pub fn says(held: &Node, reported: &Node) -> bool {
     old.addresses == new.addresses
         && old.capacity == new.capacity
         && old.allocatable == new.allocatable
+        && old.features == new.features
         && old.node_info == new.node_info
         && old.images == new.images
         && old.volumes_in_use == new.volumes_in_use
@@ -223,6 +225,7 @@ mod tests {
             ..KubeletConfig::usual()
         };
         assert_eq!(of(&kept), ["2500m", "8388608Ki", "104857600Ki", "110"]);
+        assert_eq!(of(&KubeletConfig { max_pods: Some(250), ..KubeletConfig::usual() })[3], "250");
         assert_eq!(of(&KubeletConfig { kube_reserved: text("9"), ..kept })[0], "0");
     }
 

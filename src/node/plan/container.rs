@@ -28,8 +28,13 @@ pub fn mains(spec: &PodSpec) -> impl Iterator<Item = &Container> {
     spec.containers.iter().filter(|container| !is_ephemeral(container))
 }
 
-/// Puts ephemeral containers among the others. What only they have stays in `spec.ephemeralContainers`.
+/// Prepares a pod from the API for the agent. Puts ephemeral containers among the others; what only they have stays in
+/// `spec.ephemeralContainers`.
 pub fn gather(pod: &mut Pod) {
+    // Static pods are exempt from eviction, and any author can claim to be one.
+    if let Some(source) = pod.metadata.annotations.as_mut().and_then(|all| all.get_mut("kubernetes.io/config.source")) {
+        "api".clone_into(source);
+    }
     let Some(spec) = &mut pod.spec else { return };
     for ephemeral in spec.ephemeral_containers.iter().flatten() {
         // It has the fields of every container, and a few less.

@@ -8,11 +8,20 @@ use super::{ImageState, Input, Run, RunState, VolumeState, pull_error_shown, res
 use crate::time::{after, seconds};
 use k8s_openapi::api::core::v1::{
     Container, ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus,
-    ResourceRequirements,
+    ContainerUser, LinuxContainerUser, ResourceRequirements,
 };
 
 fn container_id(run: &Run) -> Option<String> {
     run.id.as_ref().map(|id| format!("raftsman://{id}"))
+}
+
+fn user(run: &Run) -> Option<ContainerUser> {
+    let user = run.user.as_ref()?;
+    let groups: Vec<i64> = user.groups.iter().copied().map(i64::from).collect();
+    let supplemental_groups = Some(groups).filter(|groups| !groups.is_empty());
+    Some(ContainerUser {
+        linux: Some(LinuxContainerUser { uid: user.uid.into(), gid: user.gid.into(), supplemental_groups }),
+    })
 }
 
 fn terminated(run: &Run) -> Option<ContainerState> {
@@ -150,6 +159,7 @@ pub(super) fn container_status(input: &Input<'_>, kind: Kind, container: &Contai
             .map_or(0, |run| i32::try_from(run.attempt).unwrap_or(i32::MAX)),
         started: Some(if kind == Kind::Init { newest_running.is_some() } else { started }),
         state: Some(state),
+        user: shown.and_then(user),
         ..ContainerStatus::default()
     };
     Seen { kind, next, status }

@@ -168,7 +168,7 @@ fn feed(extremes: &mut Extremes) {
     };
     assert!(plan(&input).actions.len() < 100);
     status(&input);
-    let facts = Facts { host_ips: IP.into(), pod_ips: Vec::new(), cpus: 2, memory: 1 << 30, disk: 1 << 30 };
+    let facts = Facts { host_ips: IP.into(), pod_ips: Vec::new(), memory: 1 << 30, allocatable: Default::default() };
     let resolver = Resolver { cluster: IP, domain: "cluster.local".to_owned(), host: String::new() };
     let _ = pod_spec(&pod, "n1", None, &resolver, false);
     resources::pod_limits(&pod);

@@ -31,7 +31,7 @@ pub use container::{Containers, Kind, gather, mains};
 pub use fence::Fence;
 pub use memory::{ContainerMemory, Ending, FailedStart, ImageState, Memory, Retry, Stop, VolumeState};
 pub use message::Message;
-pub use planner::{EVICTED, FORGOTTEN, plan};
+pub use planner::{EVICTED, FORGOTTEN, SYSCTL_FORBIDDEN, plan};
 pub(crate) use planner::{full_name, hooked, removed};
 pub use replacing::untold_until;
 pub use resize::comes_and_goes;

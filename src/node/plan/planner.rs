@@ -24,7 +24,7 @@ const VOLUME_PATIENCE: Duration = Duration::from_secs(30);
 const TERMINATING: Duration = Duration::from_millis(250);
 
 /// `status.reason` of a pod that would change its node's kernel.
-const SYSCTL_FORBIDDEN: &str = "SysctlForbidden";
+pub const SYSCTL_FORBIDDEN: &str = "SysctlForbidden";
 
 /// What a removed run is remembered by: it is tried once.
 pub const FORGOTTEN: &str = "Forgotten";

@@ -3,7 +3,7 @@
 use super::Memory;
 use crate::time::of_system;
 use jiff::Timestamp;
-use raftsman_runtime::border::{ContainerPhase, PodStatus as Observed};
+use raftsman_runtime::border::{ContainerPhase, ContainerUser, PodStatus as Observed};
 
 /// Where a run is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +43,8 @@ pub struct Run {
     pub image_id: Option<String>,
     /// Its image as it was asked for; empty: not known.
     pub image: String,
+    /// Who it runs as.
+    pub user: Option<ContainerUser>,
     /// Where it is.
     pub state: RunState,
 }
@@ -94,6 +96,7 @@ pub fn runs(observed: Option<&Observed>, memory: &Memory, name: &str) -> Vec<Run
             id: Some(run.id.clone()),
             image_id: Some(run.image_id.clone()),
             image: run.image.clone(),
+            user: run.user.clone(),
             state: state(&run.phase),
         })
         .collect();
@@ -107,6 +110,7 @@ pub fn runs(observed: Option<&Observed>, memory: &Memory, name: &str) -> Vec<Run
             id: None,
             image_id: None,
             image: String::new(),
+            user: None,
             state: RunState::Exited {
                 started: None,
                 finished: failed.at,

@@ -32,6 +32,13 @@ pub fn status(input: &Input<'_>) -> PodStatus {
     }
     let phase = phase(input, &seen, stopped);
     let conditions = conditions(input, &seen, phase, before);
+    // A final phase lets controllers replace the pod and the scheduler reuse its resources, so it waits for the last container.
+    let phase = match !stopped && !terminal(input) && raftsman_api::pod::is_terminal_phase(phase) {
+        true => {
+            before.filter(|before| !is_final(before)).and_then(|before| before.phase.as_deref()).unwrap_or("Running")
+        }
+        false => phase,
+    };
     let host_ips: Vec<String> = input.host_ips.iter().map(ToString::to_string).collect();
     let mut pod_ips: Vec<PodIP> = match input.observed {
         Some(_) if input.host_network() => host_ips.iter().map(|ip| PodIP { ip: ip.clone() }).collect(),
@@ -51,7 +58,10 @@ pub fn status(input: &Input<'_>) -> PodStatus {
         None => (None, None),
     };
     // One that never ran has only its own reason, which people are shown in place of its containers'.
-    let shown = !ended || seen.iter().any(|seen| seen.status.container_id.is_some());
+    let tried = |seen: &Seen| {
+        seen.status.container_id.is_some() || seen.status.state.as_ref().is_some_and(|state| state.terminated.is_some())
+    };
+    let shown = !ended || seen.iter().any(tried);
     let (ephemeral, seen): (Vec<Seen>, Vec<Seen>) = seen.into_iter().partition(|seen| seen.kind == Kind::Ephemeral);
     let (init, main): (Vec<Seen>, Vec<Seen>) = seen.into_iter().partition(|seen| seen.kind != Kind::Main);
     let statuses = |seen: Vec<Seen>| seen.into_iter().map(|seen| seen.status).collect::<Vec<_>>();

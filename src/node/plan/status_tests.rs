@@ -247,3 +247,39 @@ fn a_deleted_pod_ends_with_its_last_container() {
     assert_eq!(look(&pod, vec![exited("c", 0, 0, 6, 0)], &prepared(&[]), 6)["phase"], "Succeeded");
     assert_eq!(look(&pod, vec![exited("c", 0, 0, 6, 143)], &prepared(&[]), 6)["phase"], "Failed");
 }
+
+#[test]
+fn no_final_phase_is_reported_while_a_container_runs() {
+    let mut evicted = prepared(&[]);
+    evicted.ended = Some(("Evicted".to_owned(), "why".to_owned()));
+    let seen = look(&simple("Always"), vec![running("c", 0, 0)], &evicted, 6);
+    assert_eq!((seen["phase"].as_str(), condition(&seen, "Ready")), (Some("Running"), "False PodFailed".to_owned()));
+    assert_eq!(look(&simple("Always"), vec![exited("c", 0, 0, 6, 143)], &evicted, 6)["phase"], "Failed");
+    let job = pod(json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "a"}],
+        "initContainers": [{"name": "s", "image": "a", "restartPolicy": "Always"}]}));
+    for (sidecar, phase) in [(running("s", 0, 0), "Running"), (exited("s", 0, 0, 6, 143), "Succeeded")] {
+        assert_eq!(look(&job, vec![sidecar, exited("c", 0, 1, 5, 0)], &prepared(&[]), 6)["phase"], phase);
+    }
+}
+
+#[test]
+fn a_container_says_who_it_runs_as() {
+    let user = Some(raftsman_runtime::border::ContainerUser { uid: 1, gid: 2, groups: vec![2, 3] });
+    let seen = look(&simple("Always"), vec![ContainerStatus { user, ..running("c", 0, 0) }], &prepared(&[]), 1);
+    assert_eq!(
+        seen["containerStatuses"][0]["user"],
+        json!({"linux": {"uid": 1, "gid": 2, "supplementalGroups": [2, 3]}})
+    );
+}
+
+#[test]
+fn a_failed_pod_keeps_the_reason_why_its_container_did_not_start() {
+    let (mut pod, mut memory) = (simple("Never"), prepared(&[]));
+    pod.status = serde_json::from_value(json!({"phase": "Failed"})).unwrap();
+    memory.container_mut("c").failed_starts.push(super::FailedStart {
+        attempt: 0,
+        at: at(0),
+        message: "why".to_owned(),
+    });
+    assert_eq!(state(&look(&pod, vec![], &memory, 1))["terminated"]["message"], "why");
+}

@@ -10,7 +10,7 @@ use crate::time::given;
 use std::process::Command;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// `status.reason` and `status.message` of pods that a machine takes down with it.
 const REASON: &str = "Terminated";
@@ -19,6 +19,7 @@ const MESSAGE: &str = "Pod was terminated in response to imminent node shutdown.
 const SLACK: Duration = Duration::from_secs(1);
 /// The last words have so long.
 const TOLD: Duration = Duration::from_secs(3);
+const REPORT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether this is the end of the machine, and not of the agent alone. Blocks.
 pub fn goes_down() -> bool {
@@ -53,5 +54,12 @@ pub async fn leave(shared: &Shared, tell: &mpsc::UnboundedSender<Told>) {
             tracing::warn!(critical = is, "some pods have not ended in their time");
         }
     }
-    let _ = timeout(TOLD, shared.outbox.emptied()).await;
+    // A worker reports the final phase only after it has seen the last container end.
+    let reported = async {
+        while !shared.world.read().pods().all(|(_, pod)| pod.status.as_ref().is_some_and(is_final)) {
+            sleep(REPORT_CHECK_INTERVAL).await;
+        }
+        shared.outbox.emptied().await;
+    };
+    let _ = timeout(TOLD, reported).await;
 }

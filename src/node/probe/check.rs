@@ -4,7 +4,7 @@ use super::grpc;
 use super::http::{Get, Trust, fetch, get};
 use super::{Outcome, Target};
 use bytes::Bytes;
-use raftsman_runtime::border::{AttachIo, ExecRequest, Pods};
+use raftsman_runtime::border::{AttachIo, ExecRequest, Pods, RuntimeError};
 use std::net::{IpAddr, SocketAddr};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::mpsc;
@@ -46,7 +46,7 @@ pub async fn tell(
     }
     match check(pods, uid, container, pod_ip, target).await {
         Outcome::Success | Outcome::Warning(_) => Ok(()),
-        Outcome::Failure(error) => Err(error),
+        Outcome::Failure(error) | Outcome::Error(error) => Err(error),
     }
 }
 
@@ -90,6 +90,7 @@ async fn exec(pods: &dyn Pods, uid: &str, container: &str, command: &[String]) -
         Ok(0) => Outcome::Success,
         Ok(code) if text.is_empty() => Outcome::Failure(format!("command exited with code {code}")),
         Ok(_) => Outcome::Failure(text),
+        Err(RuntimeError::Transient(error)) => Outcome::Error(error),
         Err(error) => Outcome::Failure(error.to_string()),
     }
 }

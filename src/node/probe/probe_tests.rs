@@ -171,3 +171,12 @@ async fn a_command_is_judged_by_its_code() {
     *pods.exec_code.lock() = 2;
     assert_eq!(ask(&pods, "u", "c", None, &target).await, Outcome::Failure("check it".to_owned()));
 }
+
+#[tokio::test]
+async fn a_probe_that_the_node_cannot_run_restarts_nothing() {
+    let (pods, target) = (FakePods::new(), Target::Exec(vec!["check".to_owned()]));
+    *pods.exec_code.lock() = -1;
+    let outcome = ask(&pods, "u", "c", None, &target).await;
+    assert_eq!(Tally::default().add(&outcome, &parameters(json!({"failureThreshold": 1}))), None);
+    assert!(tell(&pods, "u", "c", None, &target).await.is_err(), "a hook fails");
+}

@@ -55,7 +55,7 @@ impl Prober {
     async fn once(&self) -> Outcome {
         let target = match &self.target {
             Ok(target) => target,
-            Err(error) => return Outcome::Failure(error.clone()),
+            Err(error) => return Outcome::Error(error.clone()),
         };
         let question = check(self.pods.as_ref(), &self.uid, &self.container, self.pod_ip, target);
         match tokio::time::timeout(self.parameters.timeout, question).await {

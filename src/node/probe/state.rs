@@ -34,6 +34,8 @@ pub enum Outcome {
     Warning(String),
     /// Not well; what was seen.
     Failure(String),
+    /// The node could not run the probe, which says nothing about the container.
+    Error(String),
 }
 
 /// What the results up to now say.
@@ -88,6 +90,7 @@ impl Tally {
     /// One more result; a verdict once the threshold is reached, and at every result after.
     pub fn add(&mut self, outcome: &Outcome, parameters: &Parameters) -> Option<Verdict> {
         match outcome {
+            Outcome::Error(_) => None,
             Outcome::Success | Outcome::Warning(_) => {
                 self.bad = 0;
                 self.good = self.good.saturating_add(1);

@@ -7,7 +7,7 @@ use crate::contain::{Again, blocking, caught, caught_now};
 use crate::plan::{Allocation, Claim, Pending, Rejection, Resizing, admit, enlarge, is_final, summary};
 use crate::pressure::pressed;
 use crate::promise::has_begun;
-use crate::spec::needs_app_armor;
+use crate::spec::{needs_app_armor, unlisted_sysctl};
 use crate::stream::Told;
 use crate::world::{Change, Name, World, names, scrubber};
 use jiff::Timestamp;
@@ -345,6 +345,9 @@ impl MainLoop {
             return Err(Rejection { reason: "NodeShutdown".to_owned(), message });
         }
         if let Some(rejection) = needs_app_armor(pod).filter(|_| !self.shared.machine.app_armor && !is_over(pod)) {
+            return Err(rejection);
+        }
+        if let Some(rejection) = unlisted_sysctl(pod, &self.shared.config.kubelet).filter(|_| !is_over(pod)) {
             return Err(rejection);
         }
         let conditions: Vec<_> = self.shared.pressure.borrow().keys().copied().collect();

@@ -83,6 +83,10 @@ impl Worker {
             Outcome::Warning(output) => {
                 self.tell_event(&pod, Some(name), Message::probe_warning(event.kind.title(), output));
             }
+            Outcome::Error(error) => {
+                let text = format!("{} probe errored, and its result is ignored: {error}", event.kind.title());
+                self.tell_event(&pod, Some(name), Message { warning: true, reason: "Unhealthy".into(), text });
+            }
             Outcome::Failure(output) => {
                 self.tell_event(&pod, Some(name), Message::unhealthy(event.kind.title(), output));
             }

@@ -133,9 +133,8 @@ impl Shared {
         Facts {
             host_ips: self.config.addresses(),
             pod_ips: pod_ips.to_vec(),
-            cpus: self.machine.cpus,
             memory: self.machine.memory,
-            disk: self.machine.disk,
+            allocatable: crate::facts::allocatable(&self.machine, &self.config.kubelet),
         }
     }
 }

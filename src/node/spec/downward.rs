@@ -2,24 +2,23 @@
 
 use super::{SpecError, resources};
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceFieldSelector};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use raftsman_api::config::PerFamily;
 use raftsman_api::quantity::Quantity;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// What a pod may ask of the machine and of its own start.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Facts {
     /// The node's addresses.
     pub host_ips: PerFamily<IpAddr>,
     /// The pod's addresses, the preferred one first.
     pub pod_ips: Vec<IpAddr>,
-    /// The machine's processors.
-    pub cpus: u32,
     /// The machine's memory in bytes.
     pub memory: u64,
-    /// The machine's disk for pods in bytes.
-    pub disk: u64,
+    /// The node's `status.allocatable`, which stands in for a limit that is not set.
+    pub allocatable: BTreeMap<String, ApiQuantity>,
 }
 
 /// The value of a `fieldRef`.
@@ -103,15 +102,17 @@ pub fn resource_field(
         let list = if which == "limits" { resources.limits.as_ref() } else { resources.requests.as_ref() };
         list?.get("ephemeral-storage")?.0.parse().ok().map(Quantity::value)
     };
-    let whole = |amount: u64| i64::try_from(amount).unwrap_or(i64::MAX);
+    let allocatable = |name: &str| -> Quantity {
+        facts.allocatable.get(name).and_then(|amount| amount.0.parse().ok()).unwrap_or_default()
+    };
     let milli = match selector.resource.as_str() {
         "limits.cpu" => {
-            return Ok(cpu(wants.cpu_limit.unwrap_or(i64::from(facts.cpus) * 1000), divisor));
+            return Ok(cpu(wants.cpu_limit.unwrap_or(allocatable("cpu").milli_value()), divisor));
         }
         "requests.cpu" => return Ok(cpu(wants.cpu_request.unwrap_or(0), divisor)),
-        "limits.memory" => wants.memory_limit.unwrap_or(whole(facts.memory)),
+        "limits.memory" => wants.memory_limit.unwrap_or(allocatable("memory").value()),
         "requests.memory" => wants.memory_request.unwrap_or(0),
-        "limits.ephemeral-storage" => disk("limits").unwrap_or(whole(facts.disk)),
+        "limits.ephemeral-storage" => disk("limits").unwrap_or(allocatable("ephemeral-storage").value()),
         "requests.ephemeral-storage" => disk("requests").unwrap_or(0),
         other => {
             return Err(SpecError(format!("resourceFieldRef: resource {other:?} is not supported")));

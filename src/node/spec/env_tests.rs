@@ -11,9 +11,9 @@ fn facts() -> Facts {
     Facts {
         host_ips: IpAddr::V4(Ipv4Addr::new(10, 89, 0, 11)).into(),
         pod_ips: vec![IpAddr::V4(Ipv4Addr::new(10, 244, 1, 2)), "fd00::2".parse().unwrap()],
-        cpus: 4,
-        memory: 8 << 30,
-        disk: 100 << 30,
+        memory: 9 << 30,
+        allocatable: serde_json::from_value(json!({"cpu": "4", "memory": "8Gi", "ephemeral-storage": "100Gi"}))
+            .unwrap(),
     }
 }
 
@@ -175,6 +175,9 @@ fn fields_and_resources_are_text() {
             serde_json::from_value(json!({"containerName": "c", "resource": resource, "divisor": divisor})).unwrap();
         assert_eq!(resource_field(&pod, None, &selector, &facts()).unwrap(), expected, "{resource} {divisor}");
     }
+    let unlimited = serde_json::from_value(json!({"name": "free"})).unwrap();
+    let selector = serde_json::from_value(json!({"resource": "limits.memory", "divisor": "1Gi"})).unwrap();
+    assert_eq!(resource_field(&pod, Some(&unlimited), &selector, &facts()).unwrap(), "8", "allocatable, not capacity");
 }
 
 #[test]

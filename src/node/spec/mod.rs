@@ -13,6 +13,7 @@ mod links;
 mod pod;
 pub mod resources;
 mod security;
+mod sysctls;
 
 pub use app_armor::needs_app_armor;
 pub use container::{Bound, BoundDevice, BoundMount, container_spec, image_reference, with_tag};
@@ -25,6 +26,7 @@ pub use handler::check_handler;
 pub use host_dns::{choose, servers};
 pub use links::service_links;
 pub use pod::{forbidden_sysctl, hostname, pod_spec};
+pub use sysctls::unlisted_sysctl;
 
 /// The pod asks for something that cannot be made from what is known (`CreateContainerConfigError`).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -39,7 +39,7 @@ fn names(pod: &Pod, node: &str, domain: &str) -> (String, Option<String>) {
 }
 
 /// `securityContext.sysctls`.
-fn sysctls(spec: &Declared) -> impl Iterator<Item = (String, &str)> {
+pub(super) fn sysctls(spec: &Declared) -> impl Iterator<Item = (String, &str)> {
     let asked = spec.security_context.iter().flat_map(|context| context.sysctls.iter().flatten());
     // Both spellings are valid.
     asked.map(|sysctl| (sysctl.name.replace('/', "."), sysctl.value.as_str()))

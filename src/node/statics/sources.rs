@@ -7,7 +7,8 @@ use crate::stream::Told;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 use raftsman_runtime::DirectoryWatch;
-use std::io;
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,17 +19,20 @@ const EVERY: Duration = Duration::from_secs(20);
 /// A manifest is written in a few steps.
 const GATHER: Duration = Duration::from_millis(100);
 
+/// Pods by the file that declares them.
+type Manifests = BTreeMap<PathBuf, Vec<Pod>>;
+
 /// What each source said last.
 #[derive(Default)]
 pub struct Kept {
-    files: Vec<Pod>,
+    files: Manifests,
     url: Vec<Pod>,
 }
 
 impl Kept {
     /// All static pods.
     pub fn pods(&self) -> Vec<Pod> {
-        self.files.iter().chain(&self.url).cloned().collect()
+        self.files.values().flatten().chain(&self.url).cloned().collect()
     }
 }
 
@@ -48,7 +52,7 @@ pub struct Sources {
 impl Sources {
     /// What is known without waiting for anybody.
     pub fn load(&self) -> Kept {
-        let files = self.directory.as_ref().and_then(|directory| self.files(directory));
+        let files = self.directory.as_ref().and_then(|directory| self.files(directory, &Manifests::new()));
         let url = self.url.as_ref().and_then(|url| {
             let text = std::fs::read_to_string(&self.cache).ok()?;
             read(&text, &Origin::Url(url.clone()), &self.node).ok()
@@ -69,10 +73,10 @@ impl Sources {
             let Some(directory) = &self.directory else { return };
             let mut again = Again::new();
             loop {
-                let (sources, place) = (self.clone(), directory.clone());
+                let (sources, place, before) = (self.clone(), directory.clone(), kept.lock().files.clone());
                 // Before the first look, so that nothing is missed between.
                 let watch = DirectoryWatch::new(directory);
-                let found = blocking(move || sources.files(&place)).await;
+                let found = blocking(move || sources.files(&place, &before)).await;
                 match found {
                     Ok(Some(found)) => tell(&|kept| kept.files.clone_from(&found)),
                     Ok(None) => {}
@@ -105,15 +109,15 @@ impl Sources {
     async fn fetch(&self, url: &str) -> Result<Vec<Pod>, String> {
         let text = tokio::time::timeout(EVERY, download(url)).await.map_err(|_| "no answer in time".to_owned())??;
         let pods = read(&text, &Origin::Url(url.to_owned()), &self.node)?;
-        if let Err(error) = std::fs::write(&self.cache, &text) {
+        if let Err(error) = store(&self.cache, &text) {
             tracing::warn!(path = %self.cache.display(), %error, "the manifests of static pods are not kept");
         }
         Ok(pods)
     }
 
-    /// The pods of a directory; `None`: it cannot be read now. A manifest that cannot be read is left out and named in the log,
-    /// as is the second pod of a name.
-    fn files(&self, directory: &Path) -> Option<Vec<Pod>> {
+    /// The pods of a directory; `None`: it cannot be read now. A manifest that cannot be read keeps the pod that it had
+    /// `before`: a typo stops nothing. It is named in the log, as is the second pod of a name, which is left out.
+    pub(super) fn files(&self, directory: &Path, before: &Manifests) -> Option<Manifests> {
         let mut paths = match paths(directory) {
             Ok(paths) => paths,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -124,7 +128,7 @@ impl Sources {
             }
         };
         paths.sort();
-        let mut pods: Vec<Pod> = Vec::new();
+        let mut pods = Manifests::new();
         for path in paths {
             let place = path.display().to_string();
             let bytes = std::fs::read(&path).map_err(|error| error.to_string());
@@ -133,19 +137,33 @@ impl Sources {
             let same = |a: &Pod, b: &Pod| {
                 (&a.metadata.namespace, &a.metadata.name) == (&b.metadata.namespace, &b.metadata.name)
             };
-            match found {
-                Ok(found) if found.iter().any(|new| pods.iter().any(|old| same(old, new))) => {
-                    tracing::error!(
-                        path = place,
-                        "no static pod is made of this manifest: another file has one of that name"
-                    );
-                }
-                Ok(found) => pods.extend(found),
-                Err(error) => tracing::error!(path = place, error, "no static pod is made of this manifest"),
+            let found = found.unwrap_or_else(|error| {
+                tracing::error!(path = place, error, "invalid static pod manifest; a pod that it had before is kept");
+                before.get(&path).cloned().unwrap_or_default()
+            });
+            if found.iter().any(|new| pods.values().flatten().any(|old| same(old, new))) {
+                tracing::error!(
+                    path = place,
+                    "no static pod is made of this manifest: another file has one of that name"
+                );
+            } else {
+                pods.insert(path, found);
             }
         }
         Some(pods)
     }
+}
+
+/// Replaces the cache atomically: half of it would stop the pods at the next start.
+fn store(cache: &Path, text: &str) -> io::Result<()> {
+    if std::fs::read(cache).is_ok_and(|held| held == text.as_bytes()) {
+        return Ok(());
+    }
+    let temporary = cache.with_extension("new");
+    let mut file = std::fs::File::create(&temporary)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_data()?;
+    std::fs::rename(temporary, cache)
 }
 
 /// Its files but hidden ones, which editors leave.

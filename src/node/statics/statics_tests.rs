@@ -77,3 +77,19 @@ async fn pods_come_from_an_address_and_stay_while_it_is_silent() {
     following.abort();
     assert_eq!(sources.load().pods(), pods, "an agent that starts has them without asking");
 }
+
+#[test]
+fn a_typo_in_a_manifest_keeps_its_pod_and_deleting_the_file_does_not() {
+    let dir = tempfile::tempdir().unwrap();
+    let sources = super::Sources { directory: None, url: None, cache: dir.path().join(".kept"), node: "n1".into() };
+    let path = dir.path().join("web.yaml");
+    std::fs::write(&path, WEB).unwrap();
+    let good = sources.files(dir.path(), &Default::default()).unwrap();
+    assert_eq!(good[&path].len(), 1);
+    for broken in ["kind: [", ""] {
+        std::fs::write(&path, broken).unwrap();
+        assert_eq!(sources.files(dir.path(), &good).unwrap(), good);
+    }
+    std::fs::remove_file(&path).unwrap();
+    assert!(sources.files(dir.path(), &good).unwrap().is_empty());
+}

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 pub(super) fn facts() -> Facts {
     let ip: std::net::IpAddr = "10.0.0.1".parse().unwrap();
-    Facts { host_ips: ip.into(), pod_ips: Vec::new(), cpus: 1, memory: 1, disk: 1 }
+    Facts { host_ips: ip.into(), pod_ips: Vec::new(), memory: 1, allocatable: Default::default() }
 }
 
 fn host(dir: &Path) -> Arc<Host> {

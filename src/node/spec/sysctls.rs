@@ -1,0 +1,36 @@
+//! The node's allowlist of sysctls.
+
+use crate::plan::{Rejection, SYSCTL_FORBIDDEN};
+use k8s_openapi::api::core::v1::Pod;
+use raftsman_api::config::KubeletConfig;
+
+/// Sysctls that cannot harm the node or its other pods; every node allows them.
+const SAFE: [&str; 12] = [
+    "kernel.shm_rmid_forced",
+    "net.ipv4.ip_local_port_range",
+    "net.ipv4.ip_local_reserved_ports",
+    "net.ipv4.ip_unprivileged_port_start",
+    "net.ipv4.ping_group_range",
+    "net.ipv4.tcp_fin_timeout",
+    "net.ipv4.tcp_keepalive_intvl",
+    "net.ipv4.tcp_keepalive_probes",
+    "net.ipv4.tcp_keepalive_time",
+    "net.ipv4.tcp_rmem",
+    "net.ipv4.tcp_syncookies",
+    "net.ipv4.tcp_wmem",
+];
+
+/// Rejects a pod that sets an unsafe sysctl which `allowedUnsafeSysctls` does not list.
+pub fn unlisted_sysctl(pod: &Pod, config: &KubeletConfig) -> Option<Rejection> {
+    let patterns = config.allowed_unsafe_sysctls.as_ref()?;
+    let allowed = |name: &str| {
+        let matches =
+            |pattern: String| pattern.strip_suffix('*').map_or(pattern == name, |head| name.starts_with(head));
+        SAFE.contains(&name) || patterns.iter().map(|pattern| pattern.replace('/', ".")).any(matches)
+    };
+    let (name, _) = super::pod::sysctls(pod.spec.as_ref()?).find(|(name, _)| !allowed(name))?;
+    let message = format!(
+        "forbidden sysctl: {name:?} not allowlisted; if it is namespaced, add it to the node's kubelet.allowedUnsafeSysctls"
+    );
+    Some(Rejection { reason: SYSCTL_FORBIDDEN.to_owned(), message })
+}
