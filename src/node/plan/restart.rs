@@ -4,7 +4,7 @@ use super::container::{Containers, Kind};
 use super::planner::terminal;
 use super::{Input, Run, RunState, is_final, runs};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Container, ContainerRestartRule, Pod};
+use k8s_openapi::api::core::v1::{Container, ContainerRestartRule, Pod, PodStatus};
 
 /// The action of a rule by which the whole pod begins anew, in the root that it has.
 const RESTART_ALL: &str = "RestartAllContainers";
@@ -44,6 +44,12 @@ pub(super) fn restarts_all(container: &Container, run: &Run) -> Option<Timestamp
     rule(container, code).filter(|rule| rule.action == RESTART_ALL).map(|_| finished)
 }
 
+/// The pod's work is over. Its conditions say so while the final phase still waits for the sidecars.
+fn has_finished(status: &PodStatus) -> bool {
+    let mut reasons = status.conditions.iter().flatten().filter_map(|condition| condition.reason.as_deref());
+    is_final(status) || reasons.any(|reason| matches!(reason, "PodCompleted" | "PodFailed"))
+}
+
 /// The last time that all containers of a pod had to start again. It is read off their runs, so a new agent goes on where the last
 /// one was.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +63,7 @@ pub(super) struct Reset {
 impl Reset {
     /// None for a pod that ends: its containers are stopped, and how they take that means nothing.
     pub(super) fn of(input: &Input<'_>) -> Option<Self> {
-        let over = input.memory.ended.is_some() || input.memory.status.as_ref().is_some_and(is_final);
+        let over = input.memory.ended.is_some() || input.memory.status.as_ref().is_some_and(has_finished);
         if over || input.ending() || terminal(input) || !could_restart_all(input.pod) {
             return None;
         }

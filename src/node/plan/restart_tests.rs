@@ -104,7 +104,7 @@ fn a_sidecar_that_is_stopped_when_the_work_is_done_restarts_nothing() {
     let (pod, mut memory) = (together(), prepared(&ALL));
     let mut runs =
         [exited("init", 0, 0, 1, 0), running("side", 0, 2), exited("a", 0, 3, 9, 0), exited("b", 0, 3, 9, 0)];
-    assert_eq!(outcome(&pod, &runs, &memory), "Succeeded, stop side 30");
+    assert_eq!(outcome(&pod, &runs, &memory), "Running, stop side 30");
     memory.status = Some(status(&input(&pod, Some(&root(runs.to_vec())), &memory, 9)));
     runs[1] = exited("side", 0, 2, 10, 143);
     assert_eq!(outcome(&pod, &runs, &memory), "Succeeded");
