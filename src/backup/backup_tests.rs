@@ -156,6 +156,18 @@ fn a_file_is_there_whole_or_not_at_all() {
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
+#[test]
+fn a_link_at_the_temporary_name_is_not_followed() {
+    use std::os::unix::fs::PermissionsExt;
+    let dir = tempfile::tempdir().unwrap();
+    let (path, other) = (dir.path().join("b"), dir.path().join("other"));
+    std::fs::write(&other, "unrelated").unwrap();
+    std::os::unix::fs::symlink(&other, dir.path().join(format!("b.{}.part", std::process::id()))).unwrap();
+    write_file(&path, None, |out| write_view(out, manifest(), &state(5).view(), &[], None)).unwrap();
+    assert_eq!(std::fs::read(&other).unwrap(), b"unrelated");
+    assert_eq!(std::fs::symlink_metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 

@@ -29,10 +29,11 @@ pub fn write_file(
     fill: impl FnOnce(BufWriter<File>) -> Result<(BufWriter<File>, Totals), BackupError>,
 ) -> Result<Written, BackupError> {
     let part = Part::beside(path);
+    // Never an existing file or link: it would keep its owner and mode. If it cannot be removed, creating fails below.
+    let _ = std::fs::remove_file(&part.0);
     let file = OpenOptions::new()
         .write(true)
-        .create(true)
-        .truncate(true)
+        .create_new(true)
         .mode(0o600)
         .open(&part.0)
         .map_err(BackupError::io("create the backup's file"))?;
