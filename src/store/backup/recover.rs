@@ -175,9 +175,12 @@ impl Recovery {
         self.plan.answering =
             asked.into_iter().filter(|(.., answers)| *answers).map(|(_, node, _)| node.name).collect();
         let (answering, needed) = (self.plan.answering.len(), voters.len() / 2 + 1);
-        if answering + 1 >= needed && voters.len() > 1 {
+        // A learner adds nothing to a quorum, and must not split off from a single voter that still runs.
+        let own_vote = usize::from(voters.contains(&config.member));
+        if answering > 0 && answering + own_vote >= needed {
+            let with = if own_vote > 0 { " with this one" } else { "" };
             return Err(StoreError::Storage(format!(
-                "{} of {} voters answer ({}), and {needed} are a quorum with this one: nothing is lost; start this master \
+                "{} of {} voters answer ({}), and {needed} are a quorum{with}: nothing is lost; start this master \
                  instead",
                 answering,
                 voters.len(),

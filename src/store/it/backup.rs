@@ -119,6 +119,22 @@ async fn a_backup_that_is_restored_again_goes_on_after_all_that_the_first_one_wr
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_learner_is_recovered_only_when_its_single_voter_is_gone() {
+    let mut cluster = Cluster::start(1, |_| {}).await;
+    let host = cluster.host(2);
+    let (name, address) = (host.name, host.address.to_string());
+    let add = raftsman_store::border::Change::Add { name, address, voter: false, replaces: None, key: "k".into() };
+    cluster.change(add).await;
+    cluster.run(2).await;
+    cluster.ready(2).await;
+    cluster.crash(2).await;
+    let refused = Recovery::plan(&cluster.config(2)).await.err().expect("it would form a second cluster");
+    assert!(refused.to_string().contains("start this master instead"), "{refused}");
+    cluster.crash(1).await;
+    Recovery::plan(&cluster.config(2)).await.unwrap().close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_survivor_becomes_a_cluster_and_takes_the_others_in_again() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     for n in 0..200 {

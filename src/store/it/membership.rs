@@ -228,6 +228,29 @@ async fn a_member_moves_to_another_address() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wrong_name_is_refused_for_the_leader_too_and_leaves_no_record() {
+    let cluster = Cluster::start(3, |_| {}).await;
+    let rename =
+        Change::Update { member: cluster.leader().await, name: Some("typo".into()), address: None, force: false };
+    let refused = cluster.try_change(&rename).await;
+    assert!(matches!(&refused, Err(ChangeError::Refused(why)) if why.contains("does not answer")), "{refused:?}");
+    let view = cluster.store(cluster.leader().await).read().await.unwrap();
+    let mut records = view.list(&"raftsman.io/members".into(), None);
+    assert!(!records.any(|record| String::from_utf8_lossy(&record.json).contains("typo")));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_whose_name_begins_with_kubernetes_is_admitted() {
+    let mut cluster = Cluster::start(1, |_| {}).await;
+    let host = cluster.host_named(2, "kubernetes-2".into());
+    let (name, address) = (host.name, host.address.to_string());
+    cluster.change(Change::Add { name, address, voter: false, replaces: None, key: "k".into() }).await;
+    cluster.run(2).await;
+    cluster.ready(2).await;
+    assert!(committed(&cluster.store(2).propose(create("forwarded", "x")).await.unwrap()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_member_asks_those_who_are_members_now() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     cluster.join(None).await;

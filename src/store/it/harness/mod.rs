@@ -140,8 +140,12 @@ impl Cluster {
 
     /// A host for one more member, which does not run yet: its address.
     pub fn host(&mut self, id: u64) -> MemberAddress {
+        self.host_named(id, format!("m{id}"))
+    }
+
+    pub fn host_named(&mut self, id: u64, name: String) -> MemberAddress {
         let port = TcpListener::bind((here(), 0)).unwrap();
-        let member = MemberAddress { id, name: format!("m{id}"), address: port.local_addr().unwrap() };
+        let member = MemberAddress { id, name, address: port.local_addr().unwrap() };
         assert_eq!(self.addresses.len() as u64 + 1, id);
         self.tls.push(certificate(&self.authority, &member.name));
         self.addresses.push(member.clone());

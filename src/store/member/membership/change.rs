@@ -159,6 +159,12 @@ impl Core {
 
     async fn carry_out(&self, raft: &Raft, change: &Change, plan: Plan, mut at: Option<LogId>) -> Result<Changed> {
         let already = plan.steps.is_empty();
+        // Before the record is written: a refused change must leave no trace.
+        for step in &plan.steps {
+            if let Step::Move { id, to, ask: true } = step {
+                self.is_there(*id, to).await?;
+            }
+        }
         for step in plan.steps {
             tracing::info!(?step, "changing the members");
             if let Step::HandOver(heir) = step {
@@ -202,12 +208,7 @@ impl Core {
             }
             Step::Learn(id, member) => (ChangeMembers::AddNodes(BTreeMap::from([(id, member)])), true),
             Step::Forget(id) => (ChangeMembers::RemoveNodes([id].into()), true),
-            Step::Move { id, to, ask } => {
-                if ask {
-                    self.is_there(id, &to).await?;
-                }
-                (ChangeMembers::SetNodes(BTreeMap::from([(id, to)])), true)
-            }
+            Step::Move { id, to, .. } => (ChangeMembers::SetNodes(BTreeMap::from([(id, to)])), true),
             Step::Vote { come, go, keep } => {
                 let both = vec![ChangeMembers::AddVoterIds(come), ChangeMembers::RemoveVoters(go)];
                 (ChangeMembers::Batch(both), keep)

@@ -382,8 +382,11 @@ impl Roster {
         let record = self.record(id, if self.voters.contains(&id) { Wants::Voter } else { Wants::Learner })?;
         let wants = self.records.get(&id).map_or(record.wants, |(record, _)| record.wants);
         let record = Record { name: to.name.clone(), address: to.address.clone(), wants, ..record };
-        // The leader reaches itself wherever it is.
+        // Only another member can check that the leader is reachable under its new name and address.
         let ask = !force && id != self.leader;
+        if let Some(heir) = self.heir(id).filter(|_| !force && id == self.leader) {
+            return Ok(Plan { member: id, steps: vec![Step::HandOver(heir)], advice: String::new() });
+        }
         Ok(Plan { member: id, steps: vec![Step::Write(record), Step::Move { id, to, ask }], advice: String::new() })
     }
 

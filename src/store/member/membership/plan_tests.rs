@@ -119,7 +119,7 @@ fn addresses_are_changed_where_the_member_answers() {
     assert_eq!(shown(&three, &moved("10.0.0.2:6444", false)), "");
     assert!(shown(&three, &moved("10.0.0.3:6444", false)).starts_with("no: master \"m3\""));
     let named = Change::Update { member: 1, name: Some("m9".into()), address: None, force: false };
-    assert_eq!(shown(&three, &named), "write 1 Voter move 1 m9 10.0.0.1:6444");
+    assert_eq!(shown(&three, &named), "hand over 2");
 }
 
 #[test]

@@ -39,8 +39,8 @@ fn names<T>(request: &Request<T>, organisation: &str) -> Result<Vec<String>, Sta
     let alternatives = alternatives.iter().flat_map(|extension| &extension.value.general_names);
     let names = alternatives.filter_map(|name| match name {
         // Every host's certificate carries these too: they name nobody.
-        GeneralName::DNSName("localhost") => None,
-        GeneralName::DNSName(name) if name.starts_with("kubernetes") => None,
+        GeneralName::DNSName("localhost" | "kubernetes") => None,
+        GeneralName::DNSName(name) if name.starts_with("kubernetes.") => None,
         GeneralName::DNSName(name) => Some((*name).to_owned()),
         _ => None,
     });
