@@ -33,6 +33,7 @@ impl Operations for MasterOperations {
         for (part, count) in panics::counted() {
             text.push_str(&format!("{name}{{part=\"{part}\"}} {count}\n"));
         }
+        text.extend(self.members.iter().map(Operations::metrics));
         text
     }
 

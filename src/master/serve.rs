@@ -1,11 +1,12 @@
 //! Opens the store and serves: the API, peers and nodes, the leader's duties.
 
 use crate::disk_keys::DiskKeys;
-use crate::duties::{ApiExecutor, Duties, ReadyClient, Scheduling, StoreViews};
+use crate::duties::{ApiExecutor, Duties, DutyStatus, ReadyClient, Scheduling, StoreViews};
 use crate::members::{Changer, Facts, Gate, MemberOperations, MembershipService, fetch_keys};
 use crate::nodes::{LeaderMemory, LeaderService, MastersService, NodeStreams, Router, Signs};
 use crate::operations::MasterOperations;
 use crate::peers::Peers;
+use crate::quota::{Limits, Monitor, QuotaStore, Reserve};
 use crate::{MasterError, Pems, ScheduledBackups, level, vip};
 use futures::FutureExt as _;
 use raftsman_api::config::{HostConfig, MasterAddress, RaftProfile, Role};
@@ -20,7 +21,6 @@ use raftsman_pki::Authority;
 use raftsman_proto::v1::leader_server::LeaderServer;
 use raftsman_proto::v1::masters_server::MastersServer;
 use raftsman_proto::v1::membership_server::MembershipServer;
-use raftsman_state::Resource;
 use raftsman_state::level::LEVEL;
 use raftsman_store::border::{Store as _, StoreError};
 use raftsman_store::{MemberAddress, PeerTls, Profile, RaftStore, Register, Sealing, StoreConfig};
@@ -60,7 +60,14 @@ pub async fn run(
     if let Some((_, door)) = &virtual_door {
         settings.farewell = door.clone();
     }
+    let directory = settings.data_dir.clone();
+    let limits = Limits::of_this_machine(&directory, config.store_quota.map(|quota| quota.0));
+    limits.apply(&mut settings);
+    Reserve::new(&directory, limits).release_if_needed();
     let store = RaftStore::open(settings).await.map_err(|e| not_opened(&e, &config))?;
+    let quota = Arc::new(QuotaStore::new(store.clone(), limits.quota));
+    let monitor = Monitor { store: store.clone(), quota: quota.clone(), member: me.id, limits, directory };
+    let duty_status = Arc::new(DutyStatus::default());
     let settings = ApiConfig::from_network(&config.network, &config.ports, config.timing.default_toleration_seconds);
     let node_tls =
         NodeTls { ca: pems.ca.clone().into(), certificate: pems.cert.clone().into(), key: pems.key.clone().into() };
@@ -73,7 +80,7 @@ pub async fn run(
     let audit = config.audit.as_ref().map(Auditor::open).transpose().map_err(MasterError::Config)?;
     let token_key = Some(config.pki.dir.join("sa.key"));
     let settings = ApiConfig { token_key, authentication, audit: audit.clone(), ..settings };
-    let api = Api::asking(store.clone(), settings, Arc::new(webhooks));
+    let api = Api::asking(quota.clone(), settings, Arc::new(webhooks));
 
     let deadline = Duration::from_secs(config.timing.fencing_deadline_seconds.into());
     let memory = Arc::new(LeaderMemory::new(deadline));
@@ -84,7 +91,9 @@ pub async fn run(
         peers: peers.clone(),
         pems: pems.clone(),
         pki: config.pki.dir.clone(),
-        data_dir: config.data_dir.clone(),
+        data_dir: monitor.directory.clone(),
+        quota,
+        duties: duty_status.clone(),
     });
     let router = Arc::new(Router::default());
     let mut routing = JoinSet::new();
@@ -135,6 +144,7 @@ pub async fn run(
         members: store.members(),
         ready,
         scheduling,
+        status: duty_status,
         backups: config.backup.clone().map(|backup| ScheduledBackups::new(backup, backup_source(&config))),
     };
     let mut leading = JoinSet::new();
@@ -201,6 +211,7 @@ pub async fn run(
         () = signs.relay.ended() => Some("the relay of nodes' signs of life ended".to_owned()),
         Some(ended) = carried.join_next() => Some(format!("the virtual address is carried no more: {ended:?}")),
         reason = peer_port.ended() => Some(format!("the peer port is served no more: {reason}")),
+        never = panics::keep("store-quota", || monitor.run()) => match never {},
         reason = panics::keep("cluster-level", || level::follow(store.clone(), me.id, own_level(&config))) => Some(reason),
     };
     shutdown.cancel();
@@ -328,7 +339,7 @@ fn store_config(config: &HostConfig, me: &MasterAddress, pems: &Pems) -> Result<
     store.level = own_level(config);
     store.sealing = Some(Sealing {
         keys: Arc::new(DiskKeys::of(config)),
-        resources: config.encryption.names().map(|(group, plural)| Resource::new(group, plural)).collect(),
+        resources: crate::encrypted::resources(&config.encryption),
     });
     Ok(store)
 }

@@ -55,6 +55,23 @@ fn each_change_takes_the_next_revision_and_carries_it() {
 }
 
 #[test]
+fn object_bytes_follow_creates_updates_deletes_and_loading() {
+    let (a, b) = (key("pods", "a"), key("secrets", "b"));
+    let mut state = State::default();
+    state.apply(1, &txn(vec![put(&a, "first"), put(&b, "x")]));
+    assert_eq!(state.view().object_bytes(), body("first").footprint() + body("x").footprint());
+    // Past revision 10, which has one more digit.
+    state.apply(1, &txn(vec![put(&a, "a longer text"); 10]));
+    state.apply(1, &txn(vec![delete(&b), delete(&b)]));
+    assert_eq!(state.view().object_bytes(), body("a longer text").footprint());
+    let mut loaded = State::default();
+    loaded.load(&a, 1, Some(Object::new(a.clone(), meta(""), &body("old"), 1)));
+    loaded.load(&a, 2, Some(Object::new(a.clone(), meta(""), &body("newer"), 2)));
+    loaded.load(&b, 3, None);
+    assert_eq!(loaded.view().object_bytes(), body("newer").footprint());
+}
+
+#[test]
 fn a_table_with_nothing_left_goes_and_who_asks_from_before_is_told() {
     let mut state = State::default();
     let (pod, custom) = (key("pods", "a"), key("example.com/slas", "a"));

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
+/// Approximate bytes that an object takes beside its JSON: key, metadata and index entries.
+const OBJECT_OVERHEAD: u64 = 512;
+
 /// An owner reference (`metadata.ownerReferences[]`), as far as garbage collection needs it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Owner {
@@ -91,6 +94,11 @@ impl Body {
             .then_some(Self { json, at: Some(at32) })
     }
 
+    /// Bytes that an object with this body counts towards [`crate::View::object_bytes`].
+    pub fn footprint(&self) -> u64 {
+        self.json.len() as u64 + OBJECT_OVERHEAD
+    }
+
     /// The bytes with the revision in place: one copy, and where the digits stand.
     fn at_revision(&self, revision: u64) -> (Bytes, Option<(u32, u32)>) {
         let Some(at) = self.at else {
@@ -136,6 +144,12 @@ impl Object {
     /// The same object at another revision: what a DELETED event carries.
     pub fn moved_to(&self, revision: u64) -> Self {
         Self::new(self.key.clone(), self.meta.clone(), &self.body(), revision)
+    }
+
+    /// The [`Body::footprint`] of its body. The revision's digits do not count, so a rewrite never changes it.
+    pub fn footprint(&self) -> u64 {
+        let (before, after, _) = self.body_parts();
+        (before.len() + after.len()) as u64 + OBJECT_OVERHEAD
     }
 
     /// The body without its revision, for comparing content.

@@ -146,6 +146,8 @@ impl State {
         if keep_history {
             table.history.push(change.clone());
         }
+        self.view.object_bytes += if deleted { 0 } else { change.object.footprint() };
+        self.view.object_bytes -= change.previous.as_ref().map_or(0, |previous| previous.footprint());
         self.reindex(&change);
         change
     }

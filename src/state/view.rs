@@ -20,6 +20,8 @@ pub struct View {
     pub(crate) revision: u64,
     pub(crate) term: u64,
     pub(crate) epoch: u64,
+    /// Derived from the tables, and not stored.
+    pub(crate) object_bytes: u64,
     /// The floor that a table begins with when its first object appears: 0, or where an epoch began.
     pub(crate) base_floor: u64,
     /// Each behind a pointer: whoever writes to one copies the map with all others in it.
@@ -53,6 +55,16 @@ impl View {
     /// that the cluster was recovered from.
     pub fn began(&self) -> u64 {
         self.base_floor
+    }
+
+    /// The sum of [`Object::footprint`] over all current objects, in O(1).
+    pub fn object_bytes(&self) -> u64 {
+        self.object_bytes
+    }
+
+    /// The sum of [`Table::history_bytes`] over all resources.
+    pub fn history_bytes(&self) -> u64 {
+        self.tables.values().map(|table| table.history_bytes()).sum()
     }
 
     /// One object.

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Settings of one member.
 #[derive(Debug, Clone)]
@@ -37,6 +38,8 @@ pub struct StoreConfig {
     /// Most bytes of log. Up to this a leader keeps what any member lacks, also while it is sent a snapshot or does not
     /// answer; beyond it the oldest entries go all the same, and who lacks them gets a snapshot.
     pub log_bytes: u64,
+    /// Size of each new log segment. Existing segments keep their size.
+    pub segment_bytes: u64,
     /// Bytes a second at which a snapshot is sent to one member at most, so that entries and heartbeats go on beside it.
     pub snapshot_rate: u64,
     /// Bytes of recent log entries in memory.
@@ -85,6 +88,7 @@ impl StoreConfig {
             snapshot_every: 100_000,
             snapshot_bytes: 128 << 20,
             log_bytes: 1 << 30,
+            segment_bytes: 16 << 20,
             snapshot_rate: 64 << 20,
             log_cache_bytes: 16 << 20,
             max_proposals: 4096,
@@ -174,10 +178,19 @@ pub struct HistoryLimits {
     /// Bytes of all resources together, however many kinds people add. The longest histories give way; those of
     /// pods, nodes, Services and Endpoints keep a sixteenth of this each.
     pub all_bytes: u64,
+    /// Changes older than this are compacted, at most a fifth of it later; `None`: only by size.
+    pub max_age: Option<Duration>,
 }
 
 impl Default for HistoryLimits {
     fn default() -> Self {
-        Self { changes: 20_000, bytes: 64 << 20, events: 5_000, event_bytes: 8 << 20, all_bytes: 256 << 20 }
+        Self {
+            changes: 20_000,
+            bytes: 64 << 20,
+            events: 5_000,
+            event_bytes: 8 << 20,
+            all_bytes: 256 << 20,
+            max_age: Some(Duration::from_secs(300)),
+        }
     }
 }

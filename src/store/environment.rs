@@ -38,7 +38,7 @@ impl Environment {
             transport: Arc::new(clients),
             tree: Arc::new(tree),
             engines: Arc::new(Rocks::new(&config.data_dir)),
-            segment_bytes: 16 << 20,
+            segment_bytes: config.segment_bytes,
         })
     }
 }

@@ -5,6 +5,7 @@ mod begin;
 mod fault_tests;
 mod open;
 mod parts;
+mod reclaim;
 mod served;
 
 pub(crate) use open::Opened;

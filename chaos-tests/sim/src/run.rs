@@ -99,6 +99,8 @@ async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, 
         config.snapshot_rate = plan.snapshot_rate;
         config.log_cache_bytes = plan.log_cache;
         config.history.changes = plan.history;
+        // The watchers expect a 410 only beyond that many changes.
+        config.history.max_age = None;
         config.lease_reads = plan.leases;
         config.max_proposals = plan.max_proposals;
         config.profile = if plan.wan { Profile::Wan } else { Profile::Lan };

@@ -118,6 +118,9 @@ pub struct HostConfig {
     /// What this host encrypts on its disk as a master.
     #[serde(default, skip_serializing_if = "EncryptionConfig::is_usual")]
     pub encryption: EncryptionConfig,
+    /// As a master: the limit on the size of all objects; derived from its disk and memory when absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_quota: Option<super::StoreQuota>,
     /// Where images are kept; below `dataDir` when absent. Hosts on one machine may share it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_dir: Option<PathBuf>,

@@ -62,6 +62,9 @@ pub struct Joined {
     /// What masters encrypt on their disks; a path is the same on all of them.
     #[serde(default, skip_serializing_if = "EncryptionConfig::is_usual")]
     pub encryption: EncryptionConfig,
+    /// The masters' configured limit on the size of all objects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_quota: Option<super::StoreQuota>,
 }
 
 impl Joined {
@@ -81,6 +84,7 @@ impl Joined {
             scheduler: config.scheduler.clone(),
             backup: config.backup.clone(),
             encryption: config.encryption.clone(),
+            store_quota: config.store_quota,
         }
     }
 }

@@ -16,6 +16,7 @@ mod network;
 mod promises;
 mod registries;
 mod scheduler;
+mod store_quota;
 mod timing;
 
 pub use audit::{AuditConfig, AuditLogConfig, AuditWebhookConfig};
@@ -37,6 +38,7 @@ pub use network::NetworkConfig;
 pub use promises::promise_page;
 pub use registries::{CredentialProviders, Mirror, Registries, RegistryAuth, RegistryConfig, RegistryTls};
 pub use scheduler::{SchedulerConfig, SchedulerSource};
+pub use store_quota::StoreQuota;
 pub use timing::{FencingMode, RaftProfile, Timing};
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ pub(crate) fn store_error(error: &StoreError) -> Status {
         StoreError::TooLarge { .. } => {
             Status::new(413, "RequestEntityTooLarge", format!("Request entity too large: {error}"))
         }
+        StoreError::Full(_) => Status::new(507, "InsufficientStorage", error.to_string()),
         StoreError::Storage(_) | StoreError::TooOld { .. } => Status::internal(error.to_string()),
     }
 }

@@ -158,7 +158,7 @@ async fn write(store: &dyn Store, mut group: Vec<Waiting>) {
                     let _ = group.remove(at).answer.send(Ok(Outcome::Failed { compare, found }));
                 }
             }
-            Err(StoreError::TooLarge { .. } | StoreError::Overloaded(_)) => break,
+            Err(StoreError::TooLarge { .. } | StoreError::Overloaded(_) | StoreError::Full(_)) => break,
             other => {
                 group.into_iter().for_each(|one| drop(one.answer.send(other.clone())));
                 return;

@@ -78,6 +78,9 @@ pub struct ClusterFile {
     /// What masters encrypt on their disks: `{ resources: [secrets, configmaps], keyFile: /run/keys/disk.key }`.
     #[serde(default, skip_serializing_if = "EncryptionConfig::is_usual")]
     pub encryption: EncryptionConfig,
+    /// The limit on the size of all objects; derived from the masters' disks and memory when absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_quota: Option<raftsman_api::config::StoreQuota>,
 }
 
 fn data_dir() -> PathBuf {
@@ -300,6 +303,7 @@ impl ClusterFile {
             static_pod_path: None,
             static_pod_url: None,
             level_at_most: None,
+            store_quota: self.store_quota.filter(|_| host.roles.contains(&Role::Master)),
             node_labels: host.labels.clone(),
         }
     }

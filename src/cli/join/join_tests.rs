@@ -33,6 +33,7 @@ fn options(dir: &std::path::Path, token: &str) -> JoinOptions {
 
 fn joined() -> Joined {
     Joined {
+        store_quota: None,
         cluster: "c".into(),
         cluster_id: "c-1".into(),
         certificate: "CERTIFICATE".into(),

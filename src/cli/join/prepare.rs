@@ -182,6 +182,7 @@ fn configuration(options: &JoinOptions, name: &str, address: IpAddr, pki: PathBu
         static_pod_path: None,
         static_pod_url: None,
         level_at_most: None,
+        store_quota: joined.store_quota.filter(|_| options.role() == Role::Master),
         node_labels: BTreeMap::new(),
     }
 }

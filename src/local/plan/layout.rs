@@ -359,6 +359,7 @@ impl LocalCluster {
             names: Vec::new(),
         };
         ClusterFile {
+            store_quota: None,
             cluster: self.name.clone(),
             hosts: self.present().hosts.iter().map(entry).collect(),
             data_dir: self.dir.clone(),
@@ -419,6 +420,7 @@ impl LocalCluster {
             static_pod_path: None,
             static_pod_url: None,
             level_at_most: None,
+            store_quota: None,
             node_labels: std::collections::BTreeMap::new(),
         }
     }

@@ -2,6 +2,7 @@
 
 use super::name::Names;
 use super::plan::{Plan, Rule, plan};
+use crate::duties::DutyStatus;
 use jiff::Timestamp;
 use raftsman_api::config::BackupConfig;
 use raftsman_apiserver::BackupSource;
@@ -23,19 +24,27 @@ pub struct ScheduledBackups {
     config: BackupConfig,
     source: BackupSource,
     names: Names,
+    status: Arc<DutyStatus>,
 }
 
 impl ScheduledBackups {
     /// Of this master's cluster, as its configuration says.
     pub fn new(config: BackupConfig, source: BackupSource) -> Self {
         let names = Names::of(&source.cluster);
-        Self { config, source, names }
+        Self { config, source, names, status: Arc::default() }
+    }
+
+    /// Shows failures in `raftsman status`.
+    pub(crate) fn reporting_to(self, status: Arc<DutyStatus>) -> Self {
+        Self { status, ..self }
     }
 
     /// Runs until the leadership is over. One that is being written then is finished: it is as good as any.
     pub async fn run(self, store: Arc<dyn Store>, clock: Arc<dyn Clock>, over: CancellationToken) {
         loop {
-            let wait = match self.turn(&store, clock.time()).await {
+            let result = self.turn(&store, clock.time()).await;
+            self.status.report("the scheduled backup", result.as_ref().err().cloned());
+            let wait = match result {
                 Ok(wait) => wait.min(LOOK),
                 Err(reason) => {
                     tracing::error!(directory = %self.config.dir.display(), reason, "no scheduled backup was made; trying again");

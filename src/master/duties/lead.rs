@@ -7,10 +7,10 @@ use crate::duties::carriers::Carriers;
 use crate::duties::ready::ReadyClient;
 use crate::duties::services::ApiServices;
 use crate::duties::signing::Signing;
-use crate::duties::{ApiExecutor, Scheduling, kubernetes, usages, views::StoreViews};
+use crate::duties::{ApiExecutor, DutyStatus, Scheduling, built_in, kubernetes, usages, views::StoreViews};
 use crate::nodes::LeaderMemory;
 use raftsman_api::config::HostConfig;
-use raftsman_apiserver::write::{Api, Caller};
+use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, first_objects};
 use raftsman_controllers::{HeartbeatTable, Limits, Runner, Settings, SignToken, SystemClock, UsageTable, panics};
 use raftsman_scheduler::SchedulerDriver;
@@ -49,6 +49,8 @@ pub struct Duties {
     pub scheduling: Arc<Scheduling>,
     /// Backups that the leader makes by itself, if it is to.
     pub backups: Option<ScheduledBackups>,
+    /// Where failures are reported.
+    pub status: Arc<DutyStatus>,
 }
 
 impl Duties {
@@ -57,6 +59,7 @@ impl Duties {
         let mut leadership = self.api.store().leadership();
         loop {
             let leading = leadership.borrow_and_update().leading;
+            self.status.set_leading(leading.is_some());
             let over = shutdown.child_token();
             let mut work = JoinSet::new();
             if let Some(term) = leading {
@@ -99,20 +102,8 @@ impl Duties {
         heartbeats: Arc<HeartbeatTable>,
         over: CancellationToken,
     ) {
-        let caller = Caller::leader(term);
-        while let Err(status) = raftsman_apiserver::bootstrap(&self.api, &caller).await {
-            tracing::warn!(%status, "the first objects could not be made; trying again");
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        let first_objects = first_objects(self.api.config()).unwrap_or_default(); // They have just been made.
-        let (api, whose) = (self.api.clone(), caller.clone());
-        // Nobody waits for them: whoever repairs a cluster may do everything anyway.
-        tokio::spawn(over.clone().run_until_cancelled_owned(async move {
-            while let Err(status) = raftsman_apiserver::make_default_roles(&api, &whose, |_| true).await {
-                tracing::warn!(%status, "the default roles could not be made; trying again");
-                tokio::time::sleep(Duration::from_secs(1)).await;
-            }
-        }));
+        built_in::create(self.api.clone(), term, self.status.clone(), over.clone()).await;
+        let first_objects = first_objects(self.api.config()).unwrap_or_default(); // `built_in` reports the error.
         let used = Arc::new(UsageTable::default());
         let adapters =
             Arc::new(Adapters { api: self.api.clone(), nodes: self.nodes.clone(), readings: Arc::default() });
@@ -135,11 +126,13 @@ impl Duties {
         let store = self.api.store();
         let executor =
             Arc::new(ApiExecutor::new(self.api.clone(), Some(term)).asking(self.scheduling.clone(), adapters.clone()));
-        let controllers = || {
+        let controllers = || async {
             let mut controllers = raftsman_controllers::all(settings());
             controllers.push(Arc::new(SchedulerDriver::new(&self.scheduling.config, self.scheduling.opinions.clone())));
             let views = Arc::new(StoreViews(store.clone()));
-            Runner::new(controllers, views, executor.clone(), clock.clone(), Limits::default()).run(over.clone())
+            let runner = Runner::new(controllers, views, executor.clone(), clock.clone(), Limits::default());
+            let _running = self.status.controllers_running();
+            runner.run(over.clone()).await;
         };
         let masters = || {
             let masters = kubernetes::Masters::new(&self.config, self.members.clone(), self.ready.clone());
@@ -147,7 +140,7 @@ impl Duties {
         };
         let backups = || async {
             if let Some(backups) = self.backups.clone() {
-                backups.run(store.clone(), clock.clone(), over.clone()).await;
+                backups.reporting_to(self.status.clone()).run(store.clone(), clock.clone(), over.clone()).await;
             }
         };
         let services = || {

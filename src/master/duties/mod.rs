@@ -2,6 +2,7 @@
 
 mod adapters;
 mod backend;
+mod built_in;
 mod carriers;
 mod executor;
 mod extenders;
@@ -11,6 +12,7 @@ mod local_services;
 mod ready;
 mod services;
 mod signing;
+mod status;
 pub(crate) mod tables;
 mod usages;
 mod views;
@@ -19,4 +21,5 @@ pub use executor::ApiExecutor;
 pub use extenders::Scheduling;
 pub use lead::Duties;
 pub use ready::ReadyClient;
+pub use status::DutyStatus;
 pub use views::StoreViews;

@@ -1,8 +1,10 @@
 //! What the masters encrypt on their disks, each with a key of its own.
 
+use crate::encrypted::is_stored;
 use crate::members::Facts;
 use crate::members::service::remote;
 use futures::future::join_all;
+use raftsman_api::registry::Kinds;
 use raftsman_proto::v1::EncryptionRequest;
 use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_store::SealingStatus;
@@ -41,8 +43,8 @@ impl Facts {
         }
     }
 
-    /// Of all masters, each with its name.
-    pub(super) async fn encryption(&self, rotate: bool) -> Value {
+    /// Of all masters, each with its name and with those of its resources that are not among `kinds`.
+    pub(super) async fn encryption(&self, kinds: &Kinds, rotate: bool) -> Value {
         let members = self.store.members().borrow().clone();
         let said = join_all(members.all.iter().map(|member| self.encryption_of(member.id, rotate))).await;
         let rows: Vec<Value> = members
@@ -50,7 +52,10 @@ impl Facts {
             .iter()
             .zip(said)
             .map(|(member, said)| {
+                let named = said.iter().flat_map(|status| &status.resources);
+                let unknown: Vec<String> = named.filter(|resource| !is_stored(kinds, resource)).cloned().collect();
                 let mut row = said.map_or_else(|error| json!({ "error": error }), |status| json!(status));
+                row["unknownResources"] = unknown.into();
                 row["name"] = member.name.as_str().into();
                 row["id"] = member.id.into();
                 row

@@ -1,9 +1,11 @@
 //! What a master says of itself, and the picture of all of them.
 
 use crate::Pems;
+use crate::duties::DutyStatus;
 use crate::members::keys::has_keys;
 use crate::members::service::remote;
 use crate::peers::Peers;
+use crate::quota::QuotaStore;
 use futures::future::join_all;
 use raftsman_pki::days_left;
 use raftsman_proto::v1::membership_client::MembershipClient;
@@ -31,6 +33,10 @@ pub struct Facts {
     pub pki: PathBuf,
     /// Where its state is.
     pub data_dir: PathBuf,
+    /// Knows how full the store is.
+    pub quota: Arc<QuotaStore>,
+    /// How its duties as leader are doing.
+    pub duties: Arc<DutyStatus>,
 }
 
 impl Facts {
@@ -51,6 +57,8 @@ impl Facts {
             disk_free: bytes(disk.map_or(0, |disk| disk.blocks_available())),
             disk_total: bytes(disk.map_or(0, |disk| disk.blocks())),
             signs: has_keys(&self.pki),
+            warnings: self.duties.warnings(),
+            controllers_down: self.duties.controllers_down(),
         }
     }
 
@@ -114,6 +122,8 @@ impl Facts {
                         row["diskFree"] = said.disk_free.into();
                         row["diskTotal"] = said.disk_total.into();
                         row["signs"] = said.signs.into();
+                        row["warnings"] = said.warnings.clone().into();
+                        row["controllersDown"] = said.controllers_down.into();
                     }
                     Err(why) => row["error"] = why.as_str().into(),
                 }
@@ -126,6 +136,6 @@ impl Facts {
             })
             .collect();
         let change = change.map(|change| json!({ "why": change.why, "agoMillis": change.ago_ms }));
-        json!({ "leader": leader, "term": term, "leaderChange": change, "members": rows })
+        json!({ "leader": leader, "term": term, "leaderChange": change, "members": rows, "store": self.quota.usage() })
     }
 }

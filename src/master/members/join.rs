@@ -60,13 +60,18 @@ impl Gate {
         };
         // Any master may carry the virtual address; no node does.
         let vip = self.config.vip.filter(|_| asked.role == Role::Master);
+        let members = self.facts.store.members().borrow().clone();
+        let extra = match asked.role {
+            Role::Master => super::names::shared(&self.facts.pems.cert, &self.config, &members),
+            Role::Node => Vec::new(),
+        };
         let profile = HostProfile {
             name: asked.name.clone(),
             roles: vec![asked.role],
             addresses: std::iter::once(asked.address).chain(vip).collect(),
             kubernetes: self.config.network.kubernetes_ip(),
             domain: self.config.network.domain.clone(),
-            extra: Vec::new(),
+            extra,
         };
         // The name is this host's now: certificates of an earlier host of that name end here.
         let cutoff = crate::revocations::revoke(&*self.facts.store, asked.role, &asked.name, &key).await?;
@@ -74,7 +79,6 @@ impl Gate {
             .issuing_after(cutoff)
             .sign_host(&asked.request, &profile)
             .map_err(|error| Status::bad_request(format!("the request for a certificate: {error}")))?;
-        let members = self.facts.store.members().borrow().clone();
         let mut masters = masters(&members, &asked.name);
         if let Some(id) = member {
             masters.push(MasterAddress { name: asked.name.clone(), id, address: asked.address });

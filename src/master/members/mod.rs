@@ -12,6 +12,7 @@ mod facts;
 mod forward;
 mod join;
 mod keys;
+mod names;
 mod operations;
 mod place;
 mod service;

@@ -24,6 +24,10 @@ impl Operations for MemberOperations {
         method == Method::POST && path == ["members"]
     }
 
+    fn metrics(&self) -> String {
+        self.0.facts.duties.metrics()
+    }
+
     async fn carry_out(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
         let answer = match (&operation.method, operation.words().as_slice()) {
             (&Method::GET, ["members"]) => {
@@ -45,8 +49,10 @@ impl Operations for MemberOperations {
                 let token = operation.bearer.ok_or_else(|| Status::new(401, "Unauthorized", "a token is needed"))?;
                 json!(self.0.join(&token, &operation.body).await?)
             }
-            (&Method::GET, ["encryption"]) => self.0.facts.encryption(false).await,
-            (&Method::POST, ["encryption"]) => self.0.facts.encryption(true).await,
+            (&Method::GET | &Method::POST, ["encryption"]) => {
+                let kinds = self.0.api.kinds(&self.0.api.store().view());
+                self.0.facts.encryption(&kinds, operation.method == Method::POST).await
+            }
             (_, ["members" | "ca" | "join" | "encryption"]) => {
                 return Err(Status::new(
                     405,

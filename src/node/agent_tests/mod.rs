@@ -111,6 +111,7 @@ impl Bench {
             static_pod_path: Some(self.dir.path().join("manifests")),
             static_pod_url: None,
             level_at_most: None,
+            store_quota: None,
             encryption: Default::default(),
             vip: None,
             node_labels: Default::default(),

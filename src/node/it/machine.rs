@@ -183,6 +183,7 @@ fn config(dir: &Path, group: &str, master: &FakeMaster) -> HostConfig {
         static_pod_path: None,
         static_pod_url: None,
         level_at_most: None,
+        store_quota: None,
         encryption: Default::default(),
         vip: None,
         node_labels: Default::default(),

@@ -35,6 +35,9 @@ pub enum StoreError {
         /// What it may have.
         most: usize,
     },
+    /// The write would grow a store that is over its quota or short of disk space; nothing was written (507).
+    #[error("{0}")]
+    Full(String),
     /// This member's storage failed: it serves no more until it is mended.
     #[error("storage failed: {0}")]
     Storage(String),

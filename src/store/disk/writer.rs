@@ -88,7 +88,7 @@ impl Disk {
     }
 
     /// Waits until everything handed over before is in the database.
-    pub(super) async fn written(&self) -> io::Result<()> {
+    pub(crate) async fn written(&self) -> io::Result<()> {
         let (done, written) = oneshot::channel();
         self.orders.send(Order::Written(done)).await.map_err(|_| self.stopped())?;
         written.await.map_err(|_| self.stopped())

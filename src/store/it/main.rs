@@ -11,6 +11,7 @@ mod figures;
 mod harness;
 mod levels;
 mod membership;
+mod reclaim;
 mod register;
 mod sealed;
 mod simulated;

@@ -250,7 +250,8 @@ impl Appender {
     fn retire(&mut self) -> io::Result<()> {
         let needed = self.written.first_segment;
         let before = self.segments.iter().take_while(|segment| segment.number < needed).count();
-        if before == 0 { Ok(()) } else { self.pool.retire(self.segments.drain(..before)) }
+        // Also without new ones: the pool removes only a few files at a time.
+        if before == 0 && !self.pool.has_surplus() { Ok(()) } else { self.pool.retire(self.segments.drain(..before)) }
     }
 
     /// Goes on in a segment with so much room.

@@ -96,6 +96,12 @@ impl Pool {
         Ok(segment)
     }
 
+    /// More unused files than are kept.
+    pub(crate) fn has_surplus(&self) -> bool {
+        let free = self.free.lock();
+        free.spares.len() + free.retired.len() > KEEP
+    }
+
     /// Takes back segments of which nothing is needed, as the newest synced group says.
     pub(crate) fn retire(&self, segments: impl Iterator<Item = Arc<Segment>>) -> io::Result<()> {
         let surplus: Vec<Spare> = {

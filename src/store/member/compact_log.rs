@@ -8,6 +8,7 @@ use crate::member::{Core, Sizes};
 use crate::raft::types::{LogId, Raft};
 use crate::rt;
 use openraft::async_runtime::watch::WatchReceiver;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -41,6 +42,17 @@ struct Limits {
     keep: u64,
     snapshot_bytes: u64,
     log_bytes: u64,
+}
+
+impl Limits {
+    /// For a disk that is nearly full: a snapshot after every segment, and below it only what other members lack.
+    fn shortened(self, segment_bytes: u64) -> Self {
+        Self {
+            keep: 0,
+            snapshot_bytes: self.snapshot_bytes.min(segment_bytes),
+            log_bytes: self.log_bytes.min(segment_bytes * 8),
+        }
+    }
 }
 
 /// What is to be done.
@@ -97,6 +109,7 @@ pub(crate) async fn compact_log(core: Weak<Core>, tree: Arc<dyn Tree>, segment_b
         let every = core.config.snapshot_every;
         let limits =
             Limits { keep: every / 2, snapshot_bytes: core.config.snapshot_bytes, log_bytes: core.config.log_bytes };
+        let limits = if core.short_log.load(Ordering::Relaxed) { limits.shortened(segment_bytes) } else { limits };
         let plan = plan(look(raft, bytes), limits);
         // What ended meanwhile has said why.
         if plan.snapshot {

@@ -10,6 +10,7 @@ use crate::raft::Published;
 use crate::raft::types::{Membership, Raft};
 use crate::rt::Instant;
 use parking_lot::Mutex;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
@@ -38,6 +39,8 @@ pub(crate) struct Core {
     pub(crate) lease: Arc<Lease>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) sizes: Mutex<Sizes>,
+    /// See [`crate::RaftStore::keep_log_short`].
+    pub(crate) short_log: AtomicBool,
     pub(crate) seen: watch::Sender<Seen>,
     /// The last change of the leader, and when it was seen.
     pub(crate) leader_change: Mutex<Option<(LeaderChange, Instant)>>,
@@ -82,6 +85,7 @@ impl Core {
             lease,
             metrics,
             sizes: Mutex::default(),
+            short_log: AtomicBool::new(false),
             seen: watch::Sender::new(Seen::default()),
             leader_change: Mutex::default(),
             leadership: watch::Sender::new(Leadership::default()),

@@ -2,6 +2,7 @@
 
 use crate::border::Health;
 use crate::config::HistoryLimits;
+use crate::member::expiry::{RevisionAges, plan_expiry};
 use crate::member::{Core, bootstrap};
 use crate::raft::types::Member;
 use crate::rt;
@@ -99,9 +100,10 @@ async fn ask_whether_removed(core: &Core) {
     }
 }
 
-/// As leader, moves up the floors of histories that have grown too long.
+/// As leader, moves up the floors of histories that have grown too long or too old.
 pub(crate) async fn compact_history(core: Weak<Core>) {
     let mut pause = COMPACT_EVERY;
+    let mut ages = RevisionAges::default();
     loop {
         rt::sleep(pause).await;
         pause = COMPACT_EVERY;
@@ -110,9 +112,15 @@ pub(crate) async fn compact_history(core: Weak<Core>) {
             break;
         }
         let leading = core.leadership.borrow().leading;
-        if let Some(term) = leading
-            && let Some(txn) = plan_compaction(&core.published.view(), core.config.history, term)
-        {
+        let txn = {
+            let (view, limits) = (core.published.view(), core.config.history);
+            // Followers sample too, so that a change of leader does not reset the age.
+            let expired = limits.max_age.map_or(0, |max_age| ages.expired(view.revision(), max_age));
+            leading.and_then(|term| {
+                plan_expiry(&view, expired, COMPACT_STEP, term).or_else(|| plan_compaction(&view, limits, term))
+            })
+        };
+        if let Some(txn) = txn {
             match core.propose(txn).await {
                 Ok(_) => pause = COMPACT_AGAIN,
                 Err(error) => tracing::warn!(%error, "histories were not compacted"),

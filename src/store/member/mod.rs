@@ -5,6 +5,7 @@ pub(crate) mod bootstrap;
 mod compact_log;
 mod core;
 mod duties;
+mod expiry;
 mod figures;
 mod forward;
 mod leading;

@@ -2,6 +2,7 @@
 
 mod cuts;
 mod disks;
+mod expiry;
 mod failures;
 mod joins;
 mod queues;

@@ -1,0 +1,76 @@
+//! The extra certificate names that a joining master inherits, such as a load balancer's. Pure.
+
+use super::place::host_of;
+use raftsman_api::config::HostConfig;
+use raftsman_store::border::Members;
+use std::net::IpAddr;
+use x509_parser::extensions::GeneralName;
+
+/// The names and addresses in this master's certificate (PEM), except those of one particular host: `m1`, `m1.example.com`, its
+/// addresses.
+pub(super) fn shared(certificate: &str, config: &HostConfig, members: &Members) -> Vec<String> {
+    let is_host = |name: &String| match name.parse::<IpAddr>() {
+        Ok(address) => {
+            address == config.address
+                || Some(address) == config.second_address
+                || members.all.iter().any(|member| host_of(&member.address) == Some(address))
+        }
+        Err(_) => {
+            let label = name.split('.').next().unwrap_or_default();
+            label == config.name || members.all.iter().any(|member| member.name == label)
+        }
+    };
+    alternative_names(certificate).into_iter().flatten().filter(|name| !is_host(name)).collect()
+}
+
+fn alternative_names(certificate: &str) -> Option<Vec<String>> {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
+    let parsed = pem.parse_x509().ok()?;
+    let extension = parsed.subject_alternative_name().ok()??;
+    let names = extension.value.general_names.iter().filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some((*name).to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+            v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok().map(|address| address.to_string())
+        }
+        _ => None,
+    });
+    Some(names.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use raftsman_api::config::Role;
+    use raftsman_pki::{Authority, HostKey, HostProfile};
+    use raftsman_store::border::MemberAt;
+    use serde_json::json;
+
+    #[test]
+    fn a_joining_master_gets_the_load_balancers_names_and_no_other_hosts() {
+        let config: HostConfig = serde_json::from_value(json!({
+            "cluster": "c", "clusterId": "c-1", "name": "m1", "roles": ["master"], "address": "10.0.0.1",
+            "dataDir": "/d", "pki": { "dir": "/d/pki" }, "masters": [{ "name": "m1", "id": 1, "address": "10.0.0.1" }],
+        }))
+        .unwrap();
+        let profile = |name: &str, address: &str, extra: Vec<String>| HostProfile {
+            name: name.to_owned(),
+            roles: vec![Role::Master],
+            addresses: vec![address.parse().unwrap()],
+            kubernetes: None,
+            domain: "cluster.local".to_owned(),
+            extra,
+        };
+        let common = ["api.example.test", "192.0.2.7", "2001:db8::7"].map(str::to_owned);
+        let particular = ["m1.example.test", "m2", "10.0.0.2"].map(str::to_owned);
+        let authority = Authority::generate("c").unwrap();
+        let own = authority.issue_host(&profile("m1", "10.0.0.1", [common.clone(), particular].concat())).unwrap();
+        let other = MemberAt { id: 2, name: "m2".to_owned(), address: "10.0.0.2:6444".to_owned(), voter: true };
+
+        let inherited = shared(&own.certificate, &config, &Members { all: vec![other] });
+        let request = HostKey::generate("m4").unwrap().request;
+        let signed = authority.sign_host(&request, &profile("m4", "10.0.0.4", inherited)).unwrap();
+        assert_eq!(alternative_names(&signed).unwrap(), profile("m4", "10.0.0.4", common.to_vec()).names());
+    }
+}

@@ -1,0 +1,154 @@
+//! Decides whether a transaction fits into the store. Pure.
+
+use super::capacity::Usage;
+use super::limits::MIB;
+use raftsman_state::{Body, Key, Meta, Object, Op, Txn, View};
+use raftsman_store::border::StoreError;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+/// Writes up to this size add little to log and history.
+const SMALL_WRITE: u64 = 64 << 10;
+
+/// The most that marking an object for deletion adds: a timestamp, finalizers, a condition.
+const DELETION_MARK: u64 = 4 << 10;
+
+/// What writes add to the store.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Cost {
+    /// To the objects.
+    pub(super) growth: u64,
+    /// To log and history.
+    pub(super) written: u64,
+}
+
+/// How much the cluster depends on a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Priority {
+    /// The masters' own records, and the mark for deletion, which each object gets once. Never refused.
+    Exempt,
+    /// Completes a deletion, or is a node's heartbeat. May exceed the quota by half.
+    Critical,
+    /// Keeps existing workloads running, or admits a master with more room. May exceed the quota by a quarter.
+    Maintenance,
+    Ordinary,
+}
+
+struct Put<'a> {
+    key: &'a Key,
+    meta: &'a Meta,
+    body: &'a Body,
+    before: Option<&'a Object>,
+}
+
+impl Put<'_> {
+    fn growth(&self) -> u64 {
+        self.body.footprint().saturating_sub(self.before.map_or(0, Object::footprint))
+    }
+
+    fn priority(&self) -> Priority {
+        let (resource, namespace) = (self.key.resource.as_str(), self.key.namespace());
+        // No CRD can have this group, which lacks a dot.
+        if self.key.resource.group() == "raftsman" {
+            return Priority::Exempt;
+        }
+        if resource == "coordination.k8s.io/leases" && namespace == "kube-node-lease" {
+            return Priority::Critical;
+        }
+        if resource == "secrets" && namespace == "kube-system" && self.key.name().starts_with("bootstrap-token-") {
+            return Priority::Maintenance;
+        }
+        let Some(before) = self.before else { return Priority::Ordinary };
+        match resource {
+            _ if self.meta.deleting && !before.meta.deleting && self.growth() <= DELETION_MARK => Priority::Exempt,
+            _ if self.meta.deleting => Priority::Critical,
+            "nodes" => Priority::Critical,
+            "pods"
+            | "endpoints"
+            | "persistentvolumes"
+            | "persistentvolumeclaims"
+            | "discovery.k8s.io/endpointslices"
+            | "coordination.k8s.io/leases" => Priority::Maintenance,
+            _ if status(&before.json) != status(&self.body.json) => Priority::Maintenance,
+            _ => Priority::Ordinary,
+        }
+    }
+}
+
+/// The text of an object's `status`.
+fn status(json: &[u8]) -> Option<&str> {
+    #[derive(Deserialize)]
+    struct Fields<'a> {
+        #[serde(borrow)]
+        status: Option<&'a RawValue>,
+    }
+    serde_json::from_slice::<Fields<'_>>(json).ok()?.status.map(RawValue::get)
+}
+
+/// The limits in force.
+#[derive(Debug, Clone)]
+pub(super) struct Budget {
+    pub(super) usage: Usage,
+    /// The size at which the store was first seen over its quota. The margins count from there, so that a store far beyond a new
+    /// or lowered quota keeps working.
+    pub(super) overrun: Option<u64>,
+}
+
+impl Budget {
+    /// The cost of a transaction, if it fits beside the writes that are `in_flight`.
+    pub(super) fn admit(&self, view: &View, in_flight: Cost, txn: &Txn) -> Result<Cost, StoreError> {
+        let puts = txn.ops.iter().filter_map(|op| match op {
+            Op::Put { key, meta, body } => Some(Put { key, meta, body, before: view.get(key).map(|object| &**object) }),
+            _ => None,
+        });
+        let mut cost = Cost::default();
+        for put in puts {
+            cost.growth += put.growth();
+            cost.written += put.body.footprint();
+            self.check(view, &put, in_flight.growth + cost.growth, in_flight.written + cost.written)?;
+        }
+        Ok(cost)
+    }
+
+    fn check(&self, view: &View, put: &Put<'_>, growth: u64, written: u64) -> Result<(), StoreError> {
+        let Usage { quota_bytes: quota, out_of_disk, history_limit, .. } = self.usage;
+        let (used, large, grows) = (view.object_bytes(), put.body.footprint() > SMALL_WRITE, put.growth() > 0);
+        let over_quota = grows && used + growth > quota;
+        let churning = large && view.history_bytes() + written > history_limit;
+        if !over_quota && !out_of_disk && !churning {
+            return Ok(());
+        }
+        let base = self.overrun.unwrap_or(used).max(quota);
+        let priority = put.priority();
+        let (ceiling, needs_disk) = match priority {
+            Priority::Exempt => return Ok(()),
+            Priority::Critical => (base + quota / 2, false),
+            Priority::Maintenance => (base + quota / 4, large),
+            Priority::Ordinary => (quota, large || grows),
+        };
+        if grows && used + growth > ceiling {
+            let mib = |bytes: u64| bytes as f64 / MIB as f64;
+            return Err(StoreError::Full(format!(
+                "store quota exceeded: objects take {:.1} of {:.1} MiB, and {} needs {} bytes more; delete objects, or raise \
+                 `storeQuota` on all masters",
+                mib(used),
+                mib(quota),
+                put.key,
+                put.growth()
+            )));
+        }
+        if out_of_disk && needs_disk {
+            return Err(StoreError::Full(format!(
+                "the store's disk is nearly full on {}, so {} was not written; free space there, or delete objects",
+                self.usage.low_disks.join(", "),
+                put.key
+            )));
+        }
+        if churning && priority != Priority::Critical {
+            return Err(StoreError::Overloaded(
+                "large objects are being written faster than history is compacted".into(),
+            ));
+        }
+        Ok(())
+    }
+}

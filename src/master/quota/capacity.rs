@@ -1,0 +1,87 @@
+//! What each master can hold, as it publishes it in the state, and what follows for the cluster. Pure.
+
+use super::limits::MAX_HISTORY;
+use raftsman_state::{Body, Key, Op, Resource, Txn, View};
+use raftsman_store::border::Members;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Holds one record per member id. The API does not serve it.
+const RESOURCE: &str = "raftsman/capacity";
+
+/// With less room than this, hardly any object fits.
+const SMALL_OBJECT: u64 = 4 << 10;
+
+/// One master's record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Capacity {
+    pub(super) quota: u64,
+    pub(super) disk_low: bool,
+}
+
+fn key(member: u64) -> Key {
+    Key::new(&Resource::from(RESOURCE), "", &member.to_string())
+}
+
+impl Capacity {
+    fn read(view: &View, member: u64) -> Option<Self> {
+        serde_json::from_slice(&view.get(&key(member))?.json).ok()
+    }
+
+    /// The write that publishes it; `None` if the state has it already.
+    pub(super) fn publish(self, view: &View, member: u64) -> Option<Txn> {
+        if Self::read(view, member) == Some(self) {
+            return None;
+        }
+        let body = Body::plain(serde_json::to_vec(&self).ok()?);
+        Some(Txn { ops: vec![Op::Put { key: key(member), meta: Arc::default(), body }], ..Txn::default() })
+    }
+}
+
+/// How full the cluster's store is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Usage {
+    /// Bytes of all objects.
+    pub used_bytes: u64,
+    /// The smallest quota among the voters.
+    pub quota_bytes: u64,
+    /// Names of the masters whose disks are low.
+    pub low_disks: Vec<String>,
+    /// The voters with enough disk space are no majority. A minority with low disks may fail without an outage, and must not
+    /// cause one.
+    pub out_of_disk: bool,
+    /// New objects are refused.
+    pub full: bool,
+    /// History beyond this means that compaction lags: twice what any voter would keep as leader.
+    #[serde(skip)]
+    pub history_limit: u64,
+}
+
+impl Usage {
+    /// `own_quota` stands in until any voter has published its own.
+    pub fn of(view: &View, members: &Members, own_quota: u64) -> Self {
+        let voters = members.all.iter().filter(|member| member.voter);
+        let voters: Vec<Option<Capacity>> = voters.map(|member| Capacity::read(view, member.id)).collect();
+        let quota_bytes = voters.iter().flatten().map(|capacity| capacity.quota).min().unwrap_or(own_quota);
+        let low = voters.iter().flatten().filter(|capacity| capacity.disk_low).count();
+        let out_of_disk = low > 0 && 2 * low >= voters.len();
+        let largest = voters.iter().map(|capacity| capacity.map_or(u64::MAX, |capacity| capacity.quota)).max();
+        let is_low = |id| Capacity::read(view, id).is_some_and(|capacity| capacity.disk_low);
+        let used_bytes = view.object_bytes();
+        Self {
+            used_bytes,
+            quota_bytes,
+            low_disks: members
+                .all
+                .iter()
+                .filter(|member| is_low(member.id))
+                .map(|member| member.name.clone())
+                .collect(),
+            out_of_disk,
+            full: out_of_disk || used_bytes + SMALL_OBJECT > quota_bytes,
+            history_limit: largest.unwrap_or(u64::MAX).min(2 * MAX_HISTORY),
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! The store quota: refuses growth before it exhausts the masters' disks or memory.
+//!
+//! Each master derives its [`Limits`] from its machine and publishes them in the state ([`capacity`]). Every write of the API
+//! server passes [`QuotaStore`], which checks it before it is proposed ([`admit`]); applying the log is unaffected, so masters
+//! without a quota can run beside those with one.
+
+mod admit;
+mod capacity;
+#[cfg(test)]
+mod disk_tests;
+mod limits;
+mod machine;
+mod monitor;
+mod reserve;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub use capacity::Usage;
+pub use limits::Limits;
+pub use monitor::Monitor;
+pub use reserve::Reserve;
+pub use store::QuotaStore;

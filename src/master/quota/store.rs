@@ -1,0 +1,139 @@
+//! A [`Store`] that checks each write against the quota before it proposes it.
+
+use super::admit::{Budget, Cost};
+use super::capacity::Usage;
+use parking_lot::Mutex;
+use raftsman_state::{Outcome, Txn, View};
+use raftsman_store::border::{Health, Leadership, Members, Store, StoreError, StoreStatus};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Wraps the store that the API server writes to.
+pub struct QuotaStore {
+    inner: Arc<dyn Store>,
+    own_quota: u64,
+    accounts: Mutex<Accounts>,
+}
+
+struct Accounts {
+    budget: Budget,
+    in_flight: Cost,
+}
+
+/// Counts an admitted write until its outcome is known.
+struct InFlight<'a>(&'a Mutex<Accounts>, Cost);
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        let mut accounts = self.0.lock();
+        accounts.in_flight.growth -= self.1.growth;
+        accounts.in_flight.written -= self.1.written;
+    }
+}
+
+impl QuotaStore {
+    /// Enforces this master's own quota until [`QuotaStore::refresh`] learns the cluster's.
+    pub fn new(inner: Arc<dyn Store>, own_quota: u64) -> Self {
+        let budget = Budget { usage: Usage::of(&inner.view(), &Members::default(), own_quota), overrun: None };
+        Self { inner, own_quota, accounts: Mutex::new(Accounts { budget, in_flight: Cost::default() }) }
+    }
+
+    /// Adopts the limits that the members have published. Only call it once this master has caught up.
+    pub(super) fn refresh(&self, members: &Members) {
+        let usage = Usage::of(&self.inner.view(), members, self.own_quota);
+        let Usage { used_bytes: used, quota_bytes: quota, full, .. } = usage;
+        let mut accounts = self.accounts.lock();
+        let overrun = (used > quota).then(|| accounts.budget.overrun.unwrap_or(used));
+        let before = std::mem::replace(&mut accounts.budget, Budget { usage, overrun });
+        drop(accounts);
+        match (before.usage.full, full) {
+            (false, true) => tracing::warn!(used, quota, "the store is over its quota or out of disk; refusing growth"),
+            (true, false) => tracing::info!(used, quota, "the store has room again"),
+            _ => {}
+        }
+    }
+
+    /// The usage at the last refresh.
+    pub fn usage(&self) -> Usage {
+        self.accounts.lock().budget.usage.clone()
+    }
+
+    fn admit(&self, txn: &Txn) -> Result<InFlight<'_>, StoreError> {
+        let mut accounts = self.accounts.lock();
+        // Under the lock, so that each earlier write is in the view or still in flight.
+        let view = self.inner.view();
+        let cost = accounts.budget.admit(&view, accounts.in_flight, txn)?;
+        accounts.in_flight.growth += cost.growth;
+        accounts.in_flight.written += cost.written;
+        drop(accounts);
+        Ok(InFlight(&self.accounts, cost))
+    }
+}
+
+#[async_trait::async_trait]
+impl Store for QuotaStore {
+    async fn propose(&self, txn: Txn) -> Result<Outcome, StoreError> {
+        let _in_flight = match self.admit(&txn) {
+            // This master may not have applied a delete yet that another one has acknowledged.
+            Err(StoreError::Full(_)) => {
+                self.inner.read().await?;
+                self.admit(&txn)?
+            }
+            admitted => admitted?,
+        };
+        self.inner.propose(txn).await
+    }
+
+    fn metrics(&self) -> String {
+        let (usage, view) = (self.usage(), self.inner.view());
+        let mut text = self.inner.metrics();
+        for (name, help, value) in [
+            ("used_bytes", "Bytes of all objects.", view.object_bytes()),
+            ("quota_bytes", "Bytes of objects beyond which growth is refused.", usage.quota_bytes),
+            ("history_bytes", "Bytes of changes kept for watches.", view.history_bytes()),
+            ("low_disks", "Masters whose disks are nearly full.", usage.low_disks.len() as u64),
+            ("full", "1 while new objects are refused.", u64::from(usage.full)),
+        ] {
+            let name = format!("raftsman_store_{name}");
+            text.push_str(&format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n"));
+        }
+        text
+    }
+
+    fn view(&self) -> View {
+        self.inner.view()
+    }
+
+    async fn recent(&self) -> Result<View, StoreError> {
+        self.inner.recent().await
+    }
+
+    async fn read(&self) -> Result<View, StoreError> {
+        self.inner.read().await
+    }
+
+    async fn confirm(&self) -> Result<u64, StoreError> {
+        self.inner.confirm().await
+    }
+
+    async fn at_least(&self, revision: u64, wait: Duration) -> Result<View, StoreError> {
+        self.inner.at_least(revision, wait).await
+    }
+
+    fn revisions(&self) -> watch::Receiver<u64> {
+        self.inner.revisions()
+    }
+
+    fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.inner.leadership()
+    }
+
+    fn health(&self) -> watch::Receiver<Health> {
+        self.inner.health()
+    }
+
+    fn status(&self) -> StoreStatus {
+        self.inner.status()
+    }
+}
