@@ -37,3 +37,47 @@ fn a_summary_says_whose_when_and_how_much() {
         assert!(text.contains(part), "{part}: {text}");
     }
 }
+
+#[derive(clap::Parser)]
+struct BackupLine {
+    #[command(flatten)]
+    options: BackupOptions,
+}
+
+async fn backup(words: &[&str]) -> anyhow::Result<std::process::ExitCode> {
+    run(&<BackupLine as clap::Parser>::try_parse_from(["backup"].iter().chain(words))?.options).await
+}
+
+#[tokio::test]
+async fn a_verb_or_a_device_is_not_taken_for_the_new_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("socket");
+    let _listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+    for (file, reason) in [("list", "--list FILE"), ("-", "./-"), (socket.to_str().unwrap(), "not a regular file")] {
+        let error = format!("{:#}", backup(&[file, "--overwrite", "--kubeconfig", "/nonexistent"]).await.unwrap_err());
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+/// The passphrase is read before the cluster is contacted, and only for a backup that is to be encrypted.
+#[tokio::test]
+async fn a_passphrase_file_implies_encryption() {
+    let words = ["new.backup", "--passphrase-file", "/nonexistent/p", "--kubeconfig", "/nonexistent"];
+    let error = format!("{:#}", backup(&words).await.unwrap_err());
+    assert!(error.contains("passphrase file /nonexistent/p"), "{error}");
+}
+
+#[test]
+fn a_passphrase_file_of_several_lines_opens_manual_and_scheduled_backups() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, path) = (dir.path().join("p"), dir.path().join("b"));
+    std::fs::write(&file, "first\nsecond\n").unwrap();
+    let line =
+        <Line as clap::Parser>::try_parse_from(["raftsman", "--passphrase-file", file.to_str().unwrap()]).unwrap();
+    for (used, opens) in [("first", true), ("first\nsecond\n", true), ("second", false)] {
+        let passphrase = raftsman_backup::Passphrase::new(used).unwrap();
+        let writer = raftsman_backup::Writer::begin(Vec::new(), &Manifest::default(), Some(&passphrase)).unwrap();
+        std::fs::write(&path, writer.finish().unwrap().0).unwrap();
+        assert_eq!(open(&path, &line.passphrase).is_ok(), opens, "{used:?}");
+    }
+}

@@ -3,8 +3,7 @@
 use crate::backup::PassphraseOptions;
 use crate::backup::download::{Download, pump};
 use crate::backup::show::{counts, summary};
-use crate::connect::Cluster;
-use crate::kubeconfig::Target;
+use crate::masters::ClusterChoice;
 use anyhow::{Context, bail};
 use clap::Args;
 use raftsman_backup::{BackupError, Item, Passphrase, Reader, Totals, Writer, Written, outline, write_file};
@@ -13,18 +12,22 @@ use std::io::{BufReader, BufWriter};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+/// Words that are meant as a subcommand, or as standard output, rather than as the name of a new file.
+const NOT_FILE_NAMES: [&str; 13] =
+    ["-", "check", "create", "delete", "help", "info", "list", "ls", "restore", "save", "show", "status", "verify"];
+
 /// `raftsman backup`.
 #[derive(Debug, Args)]
 pub struct BackupOptions {
     #[command(flatten)]
-    target: Target,
+    choice: ClusterChoice,
     /// The backup's file
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// With the keys of the cluster's authority and of its tokens; the file is encrypted then
     #[arg(long, conflicts_with_all = ["check", "list"])]
     with_keys: bool,
-    /// Encrypt the file
+    /// Encrypt the file; --passphrase-file implies it
     #[arg(long, conflicts_with_all = ["check", "list"])]
     encrypt: bool,
     /// Replace a file that is there
@@ -55,12 +58,29 @@ pub async fn run(options: &BackupOptions) -> anyhow::Result<ExitCode> {
 
 async fn make(options: &BackupOptions) -> anyhow::Result<()> {
     let file = options.file.clone();
+    if NOT_FILE_NAMES.iter().any(|word| file.as_os_str() == *word) {
+        bail!(
+            "`raftsman backup` takes the name of a file, and has no subcommands: --list FILE shows a backup, --check FILE \
+             verifies it, `raftsman restore` restores it. For a new file of this name, write ./{}",
+            file.display()
+        );
+    }
+    // The new file is renamed into place, which would replace a device such as /dev/stdout.
+    if std::fs::metadata(&file).is_ok_and(|found| !found.is_file())
+        || file.starts_with("/dev/fd")
+        || file == Path::new("/dev/stdout")
+    {
+        bail!("it is not a regular file; name the file that the backup is to be written to");
+    }
     if file.exists() && !options.overwrite {
         bail!("it is there already; --overwrite replaces it once the new one is whole");
     }
-    let sealed = options.with_keys || options.encrypt;
+    let sealed = options.with_keys || options.encrypt || options.passphrase.has_file();
+    if !sealed && std::env::var_os(super::VARIABLE).is_some() {
+        eprintln!("Warning: {} is set, but the backup is encrypted only with --encrypt", super::VARIABLE);
+    }
     let passphrase = sealed.then(|| options.passphrase.new_one()).transpose()?;
-    let cluster = Cluster::open(&options.target).await?;
+    let cluster = options.choice.open().await?;
     let path = if options.with_keys { "/raftsman/v1/backup?keys=true" } else { "/raftsman/v1/backup" };
     let request = http::Request::get(path).body(Vec::new()).context("request")?;
     let download = pump(cluster.send(request).await?.into_body());
@@ -99,17 +119,34 @@ fn file(path: &Path) -> anyhow::Result<BufReader<File>> {
 /// # Errors
 /// The file cannot be read, is no backup, or is sealed with another passphrase.
 pub fn open(path: &Path, passphrase: &PassphraseOptions) -> anyhow::Result<Reader<BufReader<File>>> {
-    let opened = match Reader::open(file(path)?, None) {
-        Err(BackupError::NeedsPassphrase) => Reader::open(file(path)?, Some(&passphrase.known()?)),
-        other => other,
-    };
-    Ok(opened?)
+    Ok(unlock(path, passphrase)?.0)
+}
+
+/// The same as [`open`], with the passphrase that opened it.
+///
+/// # Errors
+/// As [`open`].
+pub fn unlock(
+    path: &Path,
+    options: &PassphraseOptions,
+) -> anyhow::Result<(Reader<BufReader<File>>, Option<Passphrase>)> {
+    match Reader::open(file(path)?, None) {
+        Err(BackupError::NeedsPassphrase) => {}
+        other => return Ok((other?, None)),
+    }
+    for passphrase in options.candidates()? {
+        match Reader::open(file(path)?, Some(&passphrase)) {
+            Err(BackupError::WrongPassphrase) => {}
+            other => return Ok((other?, Some(passphrase))),
+        }
+    }
+    Err(BackupError::WrongPassphrase.into())
 }
 
 fn check(path: &Path, passphrase: &PassphraseOptions) -> anyhow::Result<()> {
     // The sums first: they need no passphrase.
     let outline = outline(file(path)?)?;
-    if outline.sealed && passphrase.given()?.is_none() && !std::io::IsTerminal::is_terminal(&std::io::stdin()) {
+    if outline.sealed && !passphrase.is_given() && !std::io::IsTerminal::is_terminal(&std::io::stdin()) {
         crate::outln!(
             "{}: {} bytes in {} blocks, all checksums hold; with its passphrase its contents are checked too",
             path.display(),

@@ -6,7 +6,7 @@ mod offline;
 mod passphrase;
 mod show;
 
-pub use command::{BackupOptions, open, run};
+pub use command::{BackupOptions, open, run, unlock};
 pub use offline::{RecoverOptions, RestoreOptions, keys, write_keys};
 pub use passphrase::{PassphraseOptions, VARIABLE};
 pub use show::summary;

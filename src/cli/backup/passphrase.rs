@@ -19,8 +19,27 @@ pub struct PassphraseOptions {
 }
 
 impl PassphraseOptions {
+    pub(super) fn has_file(&self) -> bool {
+        self.passphrase_file.is_some()
+    }
+
+    /// A file or the environment supplies one, so nobody is asked.
+    pub fn is_given(&self) -> bool {
+        self.has_file() || std::env::var_os(VARIABLE).is_some()
+    }
+
+    /// What an existing backup may be encrypted with. `raftsman backup` uses the first line of a passphrase file, and
+    /// scheduled backups use all of it.
+    pub(super) fn candidates(&self) -> anyhow::Result<Vec<Passphrase>> {
+        let whole = self.passphrase_file.as_ref().and_then(|path| std::fs::read(path).ok());
+        let Some(whole) = whole else { return Ok(vec![self.known()?]) };
+        let mut all: Vec<Passphrase> = [first_line(&whole), &whole].into_iter().flat_map(Passphrase::new).collect();
+        all.dedup();
+        if all.is_empty() { Ok(vec![self.known()?]) } else { Ok(all) }
+    }
+
     /// One was given by file or environment.
-    pub fn given(&self) -> anyhow::Result<Option<Passphrase>> {
+    fn given(&self) -> anyhow::Result<Option<Passphrase>> {
         if let Some(path) = &self.passphrase_file {
             return from_file(path).map(Some);
         }
@@ -57,8 +76,11 @@ impl PassphraseOptions {
 /// The first line of a file.
 fn from_file(path: &Path) -> anyhow::Result<Passphrase> {
     let text = std::fs::read(path).with_context(|| format!("passphrase file {}", path.display()))?;
-    let line = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    Passphrase::new(line).with_context(|| format!("passphrase file {}", path.display()))
+    Passphrase::new(first_line(&text)).with_context(|| format!("passphrase file {}", path.display()))
+}
+
+fn first_line(text: &[u8]) -> &[u8] {
+    text.split(|byte| *byte == b'\n').next().unwrap_or_default()
 }
 
 fn ask(prompt: &str) -> anyhow::Result<Passphrase> {

@@ -1,6 +1,5 @@
 //! `raftsman encryption`: what masters encrypt on their disks, and new keys for that.
 
-use crate::connect::Cluster;
 use crate::members::Common;
 use crate::output::columns;
 use clap::{Args, Subcommand};
@@ -35,6 +34,7 @@ struct Row {
     name: String,
     key: Option<String>,
     resources: Vec<String>,
+    unknown_resources: Vec<String>,
     off: Option<String>,
     left: Option<Left>,
     error: Option<String>,
@@ -60,8 +60,27 @@ impl Row {
                 let parts = if parts.is_empty() { "little".to_owned() } else { parts.join(" and ") };
                 format!("being written again: {parts} to go")
             }
+            _ if self.resources.iter().all(|resource| self.unknown_resources.contains(resource)) => {
+                "not encrypted: `encryption.resources` names no existing resource".to_owned()
+            }
             _ => "all is under this key".to_owned(),
         }
+    }
+
+    /// What its configuration is unlikely to mean.
+    fn warnings(&self) -> String {
+        let mut text = String::new();
+        let name = &self.name;
+        for resource in &self.unknown_resources {
+            text.push_str(&format!(
+                "{name}: there is no resource {resource}; `encryption.resources` takes plural names, such as secrets or \
+                 widgets.example.com\n"
+            ));
+        }
+        if self.error.is_none() && !self.resources.iter().any(|resource| resource == "secrets") {
+            text.push_str(&format!("{name}: Secrets are not encrypted; add secrets to `encryption.resources`\n"));
+        }
+        text
     }
 }
 
@@ -80,7 +99,9 @@ fn table(rows: &[Row]) -> String {
         let resources = if row.resources.is_empty() { "-".to_owned() } else { row.resources.join(",") };
         lines.push([row.name.clone(), row.key.clone().unwrap_or_else(|| "-".to_owned()), resources, row.state()]);
     }
-    columns(&lines)
+    let mut text = columns(&lines);
+    text.extend(rows.iter().map(Row::warnings));
+    text
 }
 
 /// Runs it.
@@ -92,7 +113,7 @@ pub async fn run(command: EncryptionCommand) -> anyhow::Result<ExitCode> {
         EncryptionCommand::Status(options) => (options, false),
         EncryptionCommand::Rotate(options) => (options, true),
     };
-    let cluster = Cluster::open(&options.common.target).await?;
+    let cluster = options.common.choice.open().await?;
     let answer = if rotate {
         cluster.write(Method::POST, PATH, "application/json", &json!({})).await?
     } else {
@@ -115,6 +136,14 @@ pub async fn run(command: EncryptionCommand) -> anyhow::Result<ExitCode> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn a_resource_that_does_not_exist_is_not_called_encrypted() {
+        let row = json!({ "name": "m1", "key": "00ff", "resources": ["secret"], "unknownResources": ["secret"] });
+        let shown = table(&rows(&json!({ "masters": [row] })));
+        assert!(!shown.contains("all is under"), "{shown}");
+        assert!(shown.contains("m1: there is no resource secret;") && shown.contains("m1: Secrets are not"), "{shown}");
+    }
 
     #[test]
     fn each_master_says_how_far_it_is() {

@@ -1,8 +1,7 @@
 //! `raftsman upgrade`: every master's process is ended and started again by its machine's service manager.
 
 use crate::connect::Cluster;
-use crate::kubeconfig::Target;
-use crate::masters::{Place, Restart, Roster, ask, restart_all};
+use crate::masters::{ClusterChoice, Place, Restart, Roster, ask, restart_all};
 use crate::members::{PATH, rows};
 use anyhow::{Context, bail};
 use clap::Args;
@@ -21,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Debug, Args)]
 pub struct Upgrade {
     #[command(flatten)]
-    target: Target,
+    choice: ClusterChoice,
 }
 
 impl Upgrade {
@@ -30,7 +29,7 @@ impl Upgrade {
     /// # Errors
     /// A master does not become ready again, or nobody would start it.
     pub async fn run(&self) -> anyhow::Result<ExitCode> {
-        let api = Cluster::open(&self.target).await?;
+        let api = self.choice.open().await?;
         let members = rows(&api.read(PATH).await?);
         // A kubeconfig is older than the cluster's newest masters.
         let own = api.meet().await?;

@@ -1,6 +1,7 @@
 //! The commands that change the masters.
 
 use crate::connect::{Cluster, Failure};
+use crate::kubeconfig::Target;
 use crate::members::token::{NewToken, Purpose, create_token, how_to_join};
 use crate::members::{Common, PATH, id_of};
 use anyhow::bail;
@@ -58,8 +59,14 @@ pub struct ReplaceOptions {
 /// `raftsman members update`.
 #[derive(Debug, Args)]
 pub struct UpdateOptions {
+    // Not `Common`: here --name is the master's.
     #[command(flatten)]
-    one: OneOptions,
+    target: Target,
+    /// json: as the server says it
+    #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
+    output: Option<String>,
+    /// Its name or id
+    master: String,
     /// Its host name from now on
     #[arg(long, value_name = "NAME", required_unless_present = "address")]
     name: Option<String>,
@@ -121,7 +128,7 @@ async fn done(common: &Common, cluster: &Cluster, change: Value, what: &str) -> 
 }
 
 pub(super) async fn add(options: &AddOptions) -> anyhow::Result<ExitCode> {
-    let cluster = Cluster::open(&options.common.target).await?;
+    let cluster = options.common.choice.open().await?;
     let change = json!({
         "change": "add", "name": options.name, "address": options.address, "voter": !options.learner,
         // An answer that is lost must not make it look taken.
@@ -141,28 +148,28 @@ pub(super) async fn add(options: &AddOptions) -> anyhow::Result<ExitCode> {
 
 pub(super) async fn promote(options: &PromoteOptions) -> anyhow::Result<ExitCode> {
     let OneOptions { common, master } = &options.one;
-    let cluster = Cluster::open(&common.target).await?;
+    let cluster = common.choice.open().await?;
     let change = json!({ "change": "promote", "member": id_of(&cluster, master).await?, "force": options.force });
     done(common, &cluster, change, &format!("master {master} votes")).await
 }
 
 pub(super) async fn demote(options: &OneOptions) -> anyhow::Result<ExitCode> {
     let OneOptions { common, master } = options;
-    let cluster = Cluster::open(&common.target).await?;
+    let cluster = common.choice.open().await?;
     let change = json!({ "change": "demote", "member": id_of(&cluster, master).await? });
     done(common, &cluster, change, &format!("master {master} learns and does not vote")).await
 }
 
 pub(super) async fn remove(options: &OneOptions) -> anyhow::Result<ExitCode> {
     let OneOptions { common, master } = options;
-    let cluster = Cluster::open(&common.target).await?;
+    let cluster = common.choice.open().await?;
     let change = json!({ "change": "remove", "member": id_of(&cluster, master).await? });
     done(common, &cluster, change, &format!("master {master} is a member no more")).await
 }
 
 pub(super) async fn replace(options: &ReplaceOptions) -> anyhow::Result<ExitCode> {
     let OneOptions { common, master } = &options.one;
-    let cluster = Cluster::open(&common.target).await?;
+    let cluster = common.choice.open().await?;
     let old = id_of(&cluster, master).await?;
     if let Some(with) = &options.with {
         let change = json!({ "change": "replace", "member": old, "with": id_of(&cluster, with).await? });
@@ -172,7 +179,7 @@ pub(super) async fn replace(options: &ReplaceOptions) -> anyhow::Result<ExitCode
         bail!("name the master by its name: the token is for the place of that name");
     }
     let token = NewToken { purpose: Purpose::Master, replaces: Some(master.clone()), ..NewToken::default() };
-    let made = create_token(&cluster, &common.target, &token).await?;
+    let made = create_token(&cluster, &common.choice.target()?, &token).await?;
     if !common.json(&json!(made))? {
         crate::outln!("On the new host, which takes the place of {master} when it has caught up:\n");
         crate::outln!("  {} --name {master}", how_to_join(&cluster, &made, Purpose::Master));
@@ -181,8 +188,9 @@ pub(super) async fn replace(options: &ReplaceOptions) -> anyhow::Result<ExitCode
 }
 
 pub(super) async fn update(options: &UpdateOptions) -> anyhow::Result<ExitCode> {
-    let OneOptions { common, master } = &options.one;
-    let cluster = Cluster::open(&common.target).await?;
+    let common = &Common { choice: options.target.clone().into(), output: options.output.clone() };
+    let master = &options.master;
+    let cluster = common.choice.open().await?;
     let change = json!({
         "change": "update", "member": id_of(&cluster, master).await?, "name": options.name, "address": options.address,
         "force": options.force,
@@ -191,7 +199,7 @@ pub(super) async fn update(options: &UpdateOptions) -> anyhow::Result<ExitCode> 
 }
 
 pub(super) async fn transfer(options: &TransferOptions) -> anyhow::Result<ExitCode> {
-    let cluster = Cluster::open(&options.common.target).await?;
+    let cluster = options.common.choice.open().await?;
     let to = match &options.master {
         Some(master) => Some(id_of(&cluster, master).await?),
         None => None,

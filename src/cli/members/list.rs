@@ -1,8 +1,8 @@
 //! `raftsman members list`.
 
-use crate::connect::Cluster;
 use crate::members::{Common, PATH};
 use crate::output::columns;
+use crate::status::Masters;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -12,7 +12,7 @@ use std::process::ExitCode;
 #[derive(Debug, Args)]
 pub struct ListOptions {
     #[command(flatten)]
-    common: Common,
+    pub(super) common: Common,
 }
 
 /// One master, as the masters say.
@@ -53,6 +53,10 @@ pub struct Row {
     pub revision: Option<u64>,
     /// Why it told nothing of itself.
     pub error: Option<String>,
+    /// Failures of its duties as leader.
+    pub warnings: Vec<String>,
+    /// It leads, and its scheduler and controllers do not run.
+    pub controllers_down: bool,
 }
 
 /// The masters of an answer.
@@ -97,10 +101,31 @@ pub fn table(rows: &[Row]) -> String {
     columns(&lines)
 }
 
+/// Removes the leader from a master's answer if that leader is gone or has lost its majority: masters go on naming the last one
+/// they knew. Returns why there is none.
+pub(super) fn correct_leader(answer: &mut Value) -> Option<String> {
+    let masters = Masters::of(answer, &Value::Null);
+    // A leader that is only slow to describe itself still serves the reads that make the others ready.
+    let serving = masters.lost.is_none() && masters.lines.iter().any(|line| line.row.ready == Some(true));
+    let reason = masters.why_no_leader().filter(|_| !serving)?;
+    let fields = answer.as_object_mut()?;
+    fields.insert("leader".to_owned(), Value::Null);
+    for row in fields.get_mut("members").and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some(line) = masters.lines.iter().find(|line| row["id"] == line.row.id) {
+            row["role"] = line.row.role.as_str().into();
+        }
+    }
+    Some(reason)
+}
+
 pub(super) async fn run(options: &ListOptions) -> anyhow::Result<ExitCode> {
-    let answer = Cluster::open(&options.common.target).await?.read(PATH).await?;
+    let mut answer = options.common.choice.open().await?.read(PATH).await?;
+    let no_leader = correct_leader(&mut answer);
     if !options.common.json(&answer)? {
         crate::out!("{}", table(&rows(&answer)));
     }
-    Ok(ExitCode::SUCCESS)
+    match no_leader {
+        Some(reason) => anyhow::bail!("{reason}"),
+        None => Ok(ExitCode::SUCCESS),
+    }
 }

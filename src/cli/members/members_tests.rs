@@ -30,6 +30,22 @@ ID   NAME   ADDRESS           ROLE      LAG   LAST SEEN   VERSION
 }
 
 #[tokio::test]
+async fn without_a_quorum_the_list_shows_no_leader_and_fails() {
+    let mut lost = answer();
+    assert_eq!((list::correct_leader(&mut lost), &lost), (None, &answer()));
+    lost["members"][1]["error"] = "no answer within 1 s".into();
+    let body = lost.to_string();
+    list::correct_leader(&mut lost).unwrap();
+    assert!(lost["leader"].is_null() && !table(&rows(&lost)).contains("leader"), "{lost}");
+
+    let fake = Fake::new();
+    let server = fake.server(move |_| Answer::Json(200, body.clone())).await;
+    let common = Common { choice: fake.target(&[server.address]).into(), output: None };
+    let error = run(MembersCommand::List(list::ListOptions { common })).await.unwrap_err().to_string();
+    assert!(error.contains("only m1 answers") && error.contains("start m2"), "{error}");
+}
+
+#[tokio::test]
 async fn a_master_is_found_by_name_or_id() {
     let fake = Fake::new();
     let server = fake.server(|_| Answer::Json(200, answer().to_string())).await;

@@ -5,7 +5,7 @@ mod list;
 mod token;
 
 use crate::connect::Cluster;
-use crate::kubeconfig::Target;
+use crate::masters::ClusterChoice;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde_json::Value;
@@ -46,7 +46,7 @@ pub enum MembersCommand {
 #[derive(Debug, Clone, Default, Args)]
 pub struct Common {
     #[command(flatten)]
-    pub(crate) target: Target,
+    pub(crate) choice: ClusterChoice,
     /// json: as the server says it
     #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
     pub(crate) output: Option<String>,

@@ -183,7 +183,7 @@ pub(super) fn how_to_join(cluster: &Cluster, token: &Token, purpose: Purpose) ->
 }
 
 async fn create(options: &CreateOptions) -> anyhow::Result<ExitCode> {
-    let cluster = Cluster::open(&options.common.target).await?;
+    let cluster = options.common.choice.open().await?;
     let purpose = if options.node { Purpose::Node } else { Purpose::Master };
     let new = NewToken {
         purpose,
@@ -191,7 +191,7 @@ async fn create(options: &CreateOptions) -> anyhow::Result<ExitCode> {
         ttl: options.ttl,
         description: options.description.clone(),
     };
-    let made = create_token(&cluster, &options.common.target, &new).await?;
+    let made = create_token(&cluster, &options.common.choice.target()?, &new).await?;
     if !options.common.json(&json!(made))? {
         crate::outln!("{}", made.token);
         eprintln!("\nGood for one host until {}. There:\n  {}", made.expiration, how_to_join(&cluster, &made, purpose));
@@ -225,7 +225,7 @@ pub(super) fn token_rows(secrets: &Value, now: Timestamp) -> Vec<[String; 5]> {
 }
 
 async fn list(common: &Common) -> anyhow::Result<ExitCode> {
-    let cluster = Cluster::open(&common.target).await?;
+    let cluster = common.choice.open().await?;
     let secrets = cluster.read(&format!("{SECRETS}?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken")).await?;
     let rows = token_rows(&secrets, Timestamp::now());
     let names = ["id", "purpose", "expiration", "usedBy", "description"];
@@ -240,7 +240,7 @@ async fn list(common: &Common) -> anyhow::Result<ExitCode> {
 }
 
 async fn revoke(options: &RevokeOptions) -> anyhow::Result<ExitCode> {
-    let cluster = Cluster::open(&options.common.target).await?;
+    let cluster = options.common.choice.open().await?;
     let mut finish = Finish::default();
     for token in &options.tokens {
         let id = token.split('.').next().unwrap_or_default();

@@ -1,6 +1,8 @@
 //! The masters, as they say themselves. One table for a cluster anywhere and for one on this machine, whose hosts have
 //! processes, too.
 
+mod store;
+
 use crate::connect::{Cluster, ConnectError, Failure};
 use crate::masters::{Quorum, Seen};
 use crate::members::{PATH, Row, rows};
@@ -9,6 +11,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use serde_json::{Value, json};
 use std::time::Duration;
+use store::StoreUsage;
 
 /// A certificate that ends sooner (days) is spoken of.
 const SOON: i64 = 30;
@@ -28,6 +31,8 @@ pub struct Masters {
     pub term: u64,
     /// What all members' programs can do.
     pub level: Option<u64>,
+    /// How full the store is; older masters do not say.
+    pub store: Option<StoreUsage>,
     /// Each.
     pub lines: Vec<Line>,
 }
@@ -86,15 +91,21 @@ impl Masters {
         Self { lost: Some(Quorum::of_rows(&rows)), lines, ..Self::default() }
     }
 
-    fn of(members: &Value, status: &Value) -> Self {
-        let rows = rows(members);
+    /// From one master's answers at `/raftsman/v1/members` and `/raftsman/v1/status`.
+    pub(crate) fn of(members: &Value, status: &Value) -> Self {
+        let mut rows = rows(members);
         let leader = rows.iter().find(|row| members["leader"] == row.id && row.error.is_none());
         // A leader that has just been heard by enough of them says that it is ready.
         let serves = leader.is_some_and(|leader| leader.ready == Some(true));
         let lost = Some(Quorum::of_rows(&rows)).filter(|quorum| quorum.is_lost() && !serves);
+        let leader = leader.filter(|_| lost.is_none()).map(|leader| leader.id);
+        for former in rows.iter_mut().filter(|row| row.role == "leader" && Some(row.id) != leader) {
+            former.role = if former.voter { "voter" } else { "learner" }.to_owned();
+        }
         Self {
-            leader: leader.filter(|_| lost.is_none()).map(|leader| leader.id),
+            leader,
             lost,
+            store: serde_json::from_value(members["store"].clone()).ok(),
             term: members["term"].as_u64().unwrap_or_default(),
             level: status["clusterLevel"].as_u64(),
             lines: rows.into_iter().map(|row| Line { row, ..Line::default() }).collect(),
@@ -113,9 +124,22 @@ impl Masters {
         &mut self.lines[at]
     }
 
-    /// A leader is known and every master is ready.
+    /// A leader is known and runs its controllers, every master is ready, and the store takes new objects.
     pub fn are_well(&self) -> bool {
-        self.leading().is_some() && self.lines.iter().all(Line::is_ready)
+        self.leading().is_some_and(|leader| !leader.controllers_down)
+            && self.lines.iter().all(Line::is_ready)
+            && self.store.as_ref().is_none_or(|store| !store.full)
+    }
+
+    /// The message for a cluster without a leader; `None` if it has one.
+    pub(crate) fn why_no_leader(&self) -> Option<String> {
+        match (self.leading(), &self.lost) {
+            (Some(_), _) => None,
+            (None, Some(quorum)) => Some(format!("no master leads: {quorum}")),
+            (None, None) => {
+                Some("no master leads, although enough answer: check that they reach one another".to_owned())
+            }
+        }
     }
 
     /// As programs read it.
@@ -131,6 +155,7 @@ impl Masters {
             "leader": self.leading().map(|leader| &leader.name),
             "term": self.term,
             "clusterLevel": self.level,
+            "store": self.store,
             "masters": lines.collect::<Vec<_>>(),
         })
     }
@@ -161,7 +186,19 @@ impl Masters {
             }
             text.push_str(&ending(&row.name, row.certificate_days));
             text.push_str(&self.holding(row));
+            if row.controllers_down {
+                let name = &row.name;
+                text.push_str(&format!(
+                    "{name}: it leads, but its scheduler and controllers are not running; see its log, and move the \
+                     leadership with `raftsman members transfer`\n"
+                ));
+            }
+            for warning in &row.warnings {
+                // It may quote a webhook or a policy.
+                text.push_str(&format!("{}: {}\n", row.name, warning.replace(char::is_control, " ")));
+            }
         }
+        text.extend(self.store.iter().map(StoreUsage::text));
         text
     }
 
@@ -317,6 +354,37 @@ m2: no answer within 1 s
         assert!(few.text().starts_with(says) && !few.are_well(), "{}", few.text());
         let voting = of([row(1, None), row(2, gone), row(3, None)]);
         assert!(voting.text().starts_with("Leader: none. Enough") && voting.lost.is_none(), "{}", voting.text());
+    }
+
+    #[test]
+    fn no_row_says_leader_when_there_is_none() {
+        let row = |id: u64, role: &str| json!({ "id": id, "name": format!("m{id}"), "role": role, "voter": true });
+        let mut rows = [row(1, "leader"), row(2, "voter"), row(3, "voter")];
+        rows.iter_mut().skip(1).for_each(|row| row["error"] = "no answer within 1 s".into());
+        let masters = Masters::of(&json!({ "leader": 1, "members": rows }), &Value::Null);
+        assert!(masters.text().starts_with("Leader: none") && !masters.text().contains("leader"), "{}", masters.text());
+    }
+
+    #[test]
+    fn a_filling_store_and_stopped_controllers_are_reported() {
+        let of = |used: u64, full: bool, down: bool| {
+            let leader = json!({
+                "id": 1, "name": "m1", "role": "leader", "voter": true, "ready": true, "controllersDown": down,
+                "warnings": ["the scheduled backup failed: no\u{1b} space"],
+            });
+            let store = json!({ "usedBytes": used << 20, "quotaBytes": 100 << 20, "full": full, "lowDisks": ["m1"] });
+            let masters = Masters::of(&json!({ "leader": 1, "members": [leader], "store": store }), &Value::Null);
+            (masters.text(), masters.are_well())
+        };
+        let (text, well) = of(10, false, false);
+        assert!(well && text.ends_with("\nStore: 10.0 of 100.0 MiB (10%)\n"), "{text}");
+        assert!(text.contains("m1: the scheduled backup failed: no  space\n") && text.contains("m1: the store's disk"));
+        let (text, well) = of(80, false, false);
+        assert!(well && text.contains("(80%); at 100% new objects are refused"), "{text}");
+        let (text, well) = of(100, true, false);
+        assert!(!well && text.contains("(100%); new objects are refused"), "{text}");
+        let (text, well) = of(10, false, true);
+        assert!(!well && text.contains("controllers are not running"), "{text}");
     }
 
     #[test]

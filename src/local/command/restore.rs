@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use raftsman_api::config::{NetworkConfig, Role};
 use raftsman_backup::{KeyFile, Manifest, Passphrase};
-use raftsman_cli::backup::{PassphraseOptions, VARIABLE, keys, open, write_keys};
+use raftsman_cli::backup::{PassphraseOptions, VARIABLE, keys, unlock, write_keys};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -23,10 +23,9 @@ impl Backup {
     /// Opens a backup; asks for its passphrase if it needs one.
     pub fn open(file: &Path, options: &PassphraseOptions) -> anyhow::Result<Self> {
         let about = || format!("--restore {}", file.display());
-        let mut reader = open(file, options).with_context(about)?;
+        let (mut reader, passphrase) = unlock(file, options).with_context(about)?;
         // The process that restores opens it again and is not to ask again.
-        let passphrase = if reader.sealed() { options.given().with_context(about)? } else { None };
-        if reader.sealed() && passphrase.is_none() {
+        if reader.sealed() && !options.is_given() {
             bail!("{}: give its passphrase by --passphrase-file or the variable {VARIABLE}", about());
         }
         let keys = keys(&mut reader).with_context(about)?;

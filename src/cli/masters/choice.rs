@@ -1,0 +1,114 @@
+//! Which cluster a command about masters means: a local one by `--name` or `--dir`, else the kubeconfig's.
+
+use crate::cluster::is_dns_label;
+use crate::connect::Cluster;
+use crate::kubeconfig::Target;
+use anyhow::ensure;
+use clap::Args;
+use std::path::{Path, PathBuf};
+
+/// Where local clusters are, each in a directory of its name.
+const LOCAL_ROOT: &str = "/var/lib/raftsman";
+
+/// The flags that choose a cluster.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ClusterChoice {
+    /// A cluster of this machine, instead of the kubeconfig's
+    #[arg(long = "name", id = "local-name", value_name = "NAME", help_heading = "Cluster")]
+    name: Option<String>,
+    /// Where that cluster's state is [default: /var/lib/raftsman/NAME]
+    #[arg(long = "dir", id = "local-dir", value_name = "DIR", help_heading = "Cluster")]
+    dir: Option<PathBuf>,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl From<Target> for ClusterChoice {
+    fn from(target: Target) -> Self {
+        Self { name: None, dir: None, target }
+    }
+}
+
+impl ClusterChoice {
+    /// The flags, with the local cluster's kubeconfig if one was chosen.
+    ///
+    /// # Errors
+    /// There is no such local cluster. No other is taken instead.
+    pub fn target(&self) -> anyhow::Result<Target> {
+        let dir = match (&self.dir, &self.name) {
+            (Some(dir), _) => dir.clone(),
+            (None, Some(name)) => {
+                ensure!(
+                    is_dns_label(name),
+                    "--name {name:?} is not a cluster name: use lower-case letters, digits and -"
+                );
+                Path::new(LOCAL_ROOT).join(name)
+            }
+            (None, None) => return Ok(self.target.clone()),
+        };
+        let kubeconfig = dir.join("admin.kubeconfig");
+        // An unreadable one is left for the error that names the reason.
+        ensure!(
+            kubeconfig.try_exists().unwrap_or(true),
+            "there is no local cluster in {}; --name and --dir choose one that `raftsman up` made",
+            dir.display()
+        );
+        // Its kubeconfig has a context of the cluster's name: using that rejects a --dir that holds another cluster.
+        let context = self.target.context.clone().or_else(|| self.name.clone());
+        Ok(Target { kubeconfig: Some(kubeconfig), context, ..self.target.clone() })
+    }
+
+    /// Connects to it.
+    ///
+    /// # Errors
+    /// There is no such cluster, or its kubeconfig cannot be used.
+    pub async fn open(&self) -> anyhow::Result<Cluster> {
+        Ok(Cluster::open(&self.target()?).await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use crate::Command;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(subcommand)]
+        command: Command,
+    }
+
+    #[derive(Parser)]
+    struct Flags {
+        #[command(flatten)]
+        choice: super::ClusterChoice,
+    }
+
+    #[tokio::test]
+    async fn commands_about_masters_take_a_local_clusters_name_and_never_another_cluster() {
+        let commands = [
+            "members list",
+            "members add m4 10.0.0.4",
+            "members token list",
+            "backup b",
+            "upgrade",
+            "encryption status",
+        ];
+        for command in commands {
+            let line = Line::try_parse_from(format!("raftsman {command} --name no-such-cluster").split(' ')).unwrap();
+            let error = format!("{:#}", crate::run(line.command).await.unwrap_err());
+            assert!(error.contains("no local cluster in /var/lib/raftsman/no-such-cluster"), "{command}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_local_cluster_overrides_the_kubeconfig() {
+        let dir = tempfile::tempdir().unwrap();
+        let kubeconfig = dir.path().join("admin.kubeconfig");
+        std::fs::write(&kubeconfig, "").unwrap();
+        let words = ["raftsman", "--kubeconfig", "/other", "--name", "two", "--dir", dir.path().to_str().unwrap()];
+        let target = Flags::try_parse_from(words).unwrap().choice.target().unwrap();
+        assert_eq!((target.kubeconfig, target.context.as_deref()), (Some(kubeconfig), Some("two")));
+    }
+}
