@@ -6,6 +6,7 @@
 
 pub mod backend;
 pub mod bootstrap_token;
+pub mod bounds;
 pub mod cause;
 pub mod cel;
 pub mod certificates;

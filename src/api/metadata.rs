@@ -1,5 +1,6 @@
 //! What is wrong with `metadata`, the same for every kind.
 
+use crate::bounds::truncated;
 use crate::cause::invalid_each;
 use crate::format;
 use crate::kind::KindInfo;
@@ -7,6 +8,7 @@ use crate::registry;
 use crate::status::Cause;
 use crate::value::At;
 use serde_json::Value;
+use std::collections::HashSet;
 
 const ANNOTATIONS_MOST: usize = 256 * 1024;
 
@@ -99,7 +101,8 @@ fn owners(object: &Value) -> Vec<Cause> {
         }
         if owner.flag("controller") {
             if let Some(first) = controller {
-                let shown = |owner: &Value| format!("{}/{}", owner.text("kind"), owner.text("name"));
+                let shown =
+                    |owner: &Value| format!("{}/{}", truncated(owner.text("kind")), truncated(owner.text("name")));
                 let detail = format!(
                     "Only one reference can have Controller set to true. Found \"true\" in references for {} and {}",
                     shown(first),
@@ -133,9 +136,9 @@ pub fn validate_update(object: &Value, old: &Value) -> Vec<Cause> {
         }
     }
     if old.has("metadata.deletionTimestamp") {
-        let had = old.list("metadata.finalizers");
+        let had: HashSet<&Value> = old.list("metadata.finalizers").iter().collect();
         let added: Vec<Value> =
-            object.list("metadata.finalizers").iter().filter(|name| !had.contains(name)).cloned().collect();
+            object.list("metadata.finalizers").iter().filter(|name| !had.contains(*name)).cloned().collect();
         if !added.is_empty() {
             let detail = format!(
                 "no new finalizers can be added if the object is being deleted, found new finalizers {}",

@@ -4,7 +4,7 @@
 mod any;
 
 use crate::status::Cause;
-use crate::yaml;
+use crate::yaml::{self, AliasBudget};
 use any::Any;
 use serde::de::DeserializeSeed;
 use serde_json::Value;
@@ -43,7 +43,7 @@ pub fn parse_json(bytes: &[u8]) -> Result<Parsed, Cause> {
 }
 
 /// Reads every document of a YAML stream (JSON is YAML too). Documents that hold nothing are skipped. Keys that stand there
-/// more than once are told with their line.
+/// more than once are told with their line. All documents share one budget for aliases.
 pub fn parse_yaml_documents(bytes: &[u8]) -> Vec<Document> {
     // Most clients that say YAML send JSON, which is read much faster.
     if bytes.trim_ascii_start().starts_with(b"{")
@@ -60,9 +60,9 @@ pub fn parse_yaml_documents(bytes: &[u8]) -> Vec<Document> {
             return vec![Document { number: 1, line, parsed: Err(cause) }];
         }
     };
-    let mut documents = Vec::new();
+    let (mut documents, mut budget) = (Vec::new(), AliasBudget::for_input(text.len()));
     for (line, text) in split(text) {
-        let parsed = parse_yaml(&text, line);
+        let parsed = parse_yaml(&text, line, &mut budget);
         if matches!(&parsed, Ok((Value::Null, _))) {
             continue;
         }
@@ -85,8 +85,8 @@ fn split(text: &str) -> Vec<(usize, String)> {
     parts
 }
 
-fn parse_yaml(text: &str, first: usize) -> Result<Parsed, Cause> {
-    let (value, twice) = yaml::read_leniently(text).map_err(|error| {
+fn parse_yaml(text: &str, first: usize, budget: &mut AliasBudget) -> Result<Parsed, Cause> {
+    let (value, twice) = yaml::read_leniently(text, budget).map_err(|error| {
         // The scanner stands at or behind the line with the tab.
         let tab = text.lines().take(error.line).enumerate().filter(|(_, line)| indented_by_tab(line)).last();
         unreadable(match tab {
@@ -159,5 +159,22 @@ mod tests {
         let documents = parse_yaml_documents(b"a: |\n  ---\n  x\nb: 1\n");
         assert_eq!(documents.len(), 1);
         assert_eq!(documents[0].parsed.clone().unwrap().0, json!({ "a": "---\nx\n", "b": 1 }));
+    }
+
+    #[test]
+    fn reports_of_repeated_keys_do_not_multiply_the_input() {
+        let text = format!("{{\"{}\":{{{}}}}}", "k".repeat(20_000), vec!["\"a\":1"; 1001].join(","));
+        let (_, duplicates) = parse_json(text.as_bytes()).unwrap();
+        assert_eq!((duplicates.len(), duplicates.concat().len()), (100, 100 * 512));
+        let documents = parse_yaml_documents("a: 1\n".repeat(1000).as_bytes());
+        assert_eq!(documents[0].parsed.clone().unwrap().1.len(), 100);
+    }
+
+    #[test]
+    fn documents_share_one_alias_budget() {
+        let document = format!("a: &a {}\nb: [{}]\n---\n", "x".repeat(10_000), vec!["*a"; 90].join(","));
+        let documents = parse_yaml_documents(document.repeat(5).as_bytes());
+        let read: Vec<bool> = documents.iter().map(|document| document.parsed.is_ok()).collect();
+        assert_eq!(read, [true, true, true, false, false]);
     }
 }

@@ -42,6 +42,9 @@ const TYPES: &[&str] = &[
     "net.IP",
 ];
 
+/// Most issues collected for one expression: finding the line and column of each reads the whole text.
+const MAX_ISSUES: usize = 200;
+
 /// A part of an expression and its type.
 type Typed<'s> = (Node, Type<'s>);
 
@@ -55,6 +58,7 @@ pub(super) fn compile(environment: &Environment<'_>, text: &str) -> Result<Expre
         issues: Vec::new(),
         names: BTreeSet::new(),
         patterns: HashMap::new(),
+        pattern_weight: 0,
         height: 0,
         mixed: false,
         items: Vec::new(),
@@ -76,6 +80,8 @@ struct Compiler<'e, 's> {
     issues: Vec<Issue>,
     names: BTreeSet<String>,
     patterns: HashMap<String, Arc<Pattern>>,
+    /// Sum of [`Pattern::weight_of`] over the regular expressions compiled so far.
+    pattern_weight: u64,
     height: usize,
     /// Lists may have items of different types here.
     mixed: bool,
@@ -90,6 +96,9 @@ fn nothing<'s>() -> Typed<'s> {
 impl<'s> Compiler<'_, 's> {
     /// Complains about the place of a part.
     fn wrong(&mut self, id: u64, message: impl Into<String>) {
+        if self.issues.len() >= MAX_ISSUES {
+            return;
+        }
         let offset = self.source.offset_for(id).map_or(0, |(start, _)| start as usize);
         self.issues.push(Issue::at(self.text, offset, message));
     }
@@ -102,8 +111,11 @@ impl<'s> Compiler<'_, 's> {
     /// Notes how deep a part lies; `false` if that is too deep.
     fn reach(&mut self, id: u64, depth: usize) -> bool {
         self.height = self.height.max(depth);
-        if depth > DEPTH_MOST && !self.issues.iter().any(|issue| issue.message == too_deep(DEPTH_MOST)) {
-            self.wrong(id, too_deep(DEPTH_MOST));
+        if depth > DEPTH_MOST {
+            let message = too_deep(DEPTH_MOST);
+            if !self.issues.iter().any(|issue| issue.message == message) {
+                self.wrong(id, message);
+            }
         }
         depth <= DEPTH_MOST
     }
@@ -243,8 +255,9 @@ impl<'s> Compiler<'_, 's> {
 
     fn list(&mut self, list: &ListExpr, depth: usize) -> Typed<'s> {
         let (mut items, mut kinds, mut kind) = (Vec::new(), Vec::new(), Type::Open);
+        let optional_indices: BTreeSet<usize> = list.optional_indices.iter().copied().collect();
         for (at, item) in list.elements.iter().enumerate() {
-            let optional = list.optional_indices.contains(&at);
+            let optional = optional_indices.contains(&at);
             let (node, next) = self.node(item, depth);
             let next = self.present(item.id, next, optional);
             kind = self.joined(item.id, &kind, &next);

@@ -8,6 +8,7 @@ use super::operators::{no_index, order};
 use super::pattern::Pattern;
 use super::text::Text;
 use super::value::{Key, Map, Value};
+use cel::common::ast::operators;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
@@ -24,6 +25,11 @@ pub(super) fn overload<'a>() -> Outcome<'a> {
     failed("no such overload")
 }
 
+/// Upstream charges nothing for literals, but a loop over a long list literal allocates without limit: so many cost one unit.
+const LITERALS_PER_UNIT: u64 = 4;
+/// Cost of compiling a small regular expression during an evaluation.
+const PATTERN_COST: u64 = 1000;
+
 /// An evaluation under way.
 pub(super) struct Work<'w, 'a> {
     pub budget: &'w mut Budget,
@@ -34,11 +40,13 @@ pub(super) struct Work<'w, 'a> {
     made: HashMap<String, Arc<Pattern>>,
     /// The variables of the macros around the place that is evaluated.
     locals: Vec<Value<'a>>,
+    /// Literals evaluated so far.
+    literals: u64,
 }
 
 impl<'w, 'a> Work<'w, 'a> {
     pub fn new(inputs: &'w Inputs<'a>, patterns: &'w HashMap<String, Arc<Pattern>>, budget: &'w mut Budget) -> Self {
-        Self { budget, inputs, patterns, made: HashMap::new(), locals: Vec::new() }
+        Self { budget, inputs, patterns, made: HashMap::new(), locals: Vec::new(), literals: 0 }
     }
 
     /// The regular expression of a text, compiled once in an evaluation.
@@ -46,15 +54,17 @@ impl<'w, 'a> Work<'w, 'a> {
         if let Some(known) = self.patterns.get(text).or_else(|| self.made.get(text)) {
             return Ok(Arc::clone(known));
         }
-        self.budget.spend(1000 + text.len() as u64)?;
-        let pattern = Arc::new(Pattern::new(text).map_err(|wrong| Fault::Failed(wrong.into()))?);
+        self.budget.spend(PATTERN_COST + text.len() as u64)?;
+        let pattern = Pattern::new(text);
+        self.budget.spend(PATTERN_COST * (Pattern::weight_of(&pattern) - 1))?;
+        let pattern = Arc::new(pattern.map_err(|wrong| Fault::Failed(wrong.into()))?);
         self.made.insert(text.to_owned(), Arc::clone(&pattern));
         Ok(pattern)
     }
 
     pub fn evaluate(&mut self, node: &Node) -> Outcome<'a> {
         match node {
-            Node::Constant(value) => Ok(value.clone()),
+            Node::Constant(value) => self.literal(value),
             Node::Input(name) => self.input(name),
             Node::Local(place) => {
                 self.budget.spend(1)?;
@@ -76,6 +86,27 @@ impl<'w, 'a> Work<'w, 'a> {
             Node::OptionalMap { optional, body, flat } => self.optional_map(optional, body, *flat),
             Node::Bind(parts) => self.bind(parts),
             Node::Fold(fold) => self.fold(fold),
+        }
+    }
+
+    fn literal(&mut self, value: &Value<'static>) -> Outcome<'a> {
+        self.literals += 1;
+        self.budget.spend(u64::from(self.literals.is_multiple_of(LITERALS_PER_UNIT)))?;
+        Ok(value.clone())
+    }
+
+    /// Charges for an error that `&&`, `||`, `all` or `exists` may go on after: its message can quote a long value.
+    fn absorb(&mut self, fault: Fault) -> Result<Fault, Fault> {
+        let Fault::Failed(message) = &fault else { return Err(fault) };
+        self.budget.spend(message.len() as u64 / 100)?;
+        Ok(fault)
+    }
+
+    /// Charges for a very long string that is hashed or compared by a step of constant cost.
+    fn touch(&mut self, value: &Value<'a>) -> Result<(), Fault> {
+        match value {
+            Value::Text(text) => self.budget.spend(text.len() as u64 / 1000),
+            _ => Ok(()),
         }
     }
 
@@ -157,8 +188,7 @@ impl<'w, 'a> Work<'w, 'a> {
             match self.truth(term) {
                 Ok(truth) if truth == end => return Ok(Value::Bool(end)),
                 Ok(_) => {}
-                Err(fault) if fault.is_final() => return Err(fault),
-                Err(fault) => wrong = wrong.or(Some(fault)),
+                Err(fault) => wrong = wrong.or(Some(self.absorb(fault)?)),
             }
         }
         wrong.map_or(Ok(Value::Bool(!end)), Err)
@@ -192,6 +222,7 @@ impl<'w, 'a> Work<'w, 'a> {
         let mut out = BTreeMap::new();
         for (key, value, optional) in entries {
             let key = self.evaluate(key)?;
+            self.touch(&key)?;
             let Some(key) = Key::of(&key) else {
                 return failed(format!("unsupported key type: {}", key.type_name()));
             };
@@ -219,6 +250,9 @@ impl<'w, 'a> Work<'w, 'a> {
             arguments.push(self.evaluate(argument)?);
         }
         self.budget.spend(1)?;
+        if matches!(call.function.name, operators::INDEX | operators::OPT_INDEX | operators::IN) {
+            arguments.iter().try_for_each(|argument| self.touch(argument))?;
+        }
         let found = call.function.run(self, call.member, &arguments);
         self.paid(found)
     }
@@ -302,8 +336,7 @@ impl<'w, 'a> Work<'w, 'a> {
                     return Ok(true);
                 }
                 Ok(_) => {}
-                Err(fault) if fault.is_final() => return Err(fault),
-                Err(fault) => gathered.wrong = gathered.wrong.take().or(Some(fault)),
+                Err(fault) => gathered.wrong = gathered.wrong.take().or(Some(self.absorb(fault)?)),
             },
             Gather::ExistsOne => gathered.count += usize::from(self.truth(&fold.body)?),
             Gather::Filter => {

@@ -39,6 +39,21 @@ fn what_costs_too_much_is_ended() {
 }
 
 #[test]
+fn literals_errors_and_patterns_are_not_free() {
+    let object = json!({ "map": { "k": true }, "text": "a".repeat(100_000) });
+    for text in [
+        format!("size(lists.range(5000).map(x, [{}]))", vec!["0"; 1000].join(",")),
+        "lists.range(2000).exists(x, a.map[a.text])".to_owned(),
+        "lists.range(20000).exists(x, a.text in a.map)".to_owned(),
+        "lists.range(100).exists(x, ''.matches('(a{99}){99}' + string(x)))".to_owned(),
+    ] {
+        assert_eq!(evaluate(&text, &object).unwrap(), Err(Fault::TooCostly), "{text:.60}");
+    }
+    let terms: Vec<String> = (0..20).map(|number| format!("a.matches('(a{{99}}){{99}}{number}')")).collect();
+    assert_eq!(Expression::compile(&terms.join("||"), &["a"]).unwrap().parts().patterns.len(), 4);
+}
+
+#[test]
 fn a_budget_is_shared() {
     let object = json!({ "list": (0..1000).collect::<Vec<i64>>() });
     let expression = Expression::compile("a.list.all(x, x >= 0)", &["a"]).unwrap();

@@ -54,6 +54,7 @@ impl Writer<'_> {
                 let fields = self.below(|writer| {
                     let mut out = serde_json::Map::new();
                     for (name, value) in &made.fields {
+                        writer.budget.traverse(made.name.len() + name.len())?;
                         // An operation carries an object of any path.
                         let path = (*made.name != *JSON_PATCH).then(|| format!("{}.{}", &*made.name, &**name));
                         out.insert(name.to_string(), writer.value(value, path.as_deref())?);
@@ -84,7 +85,9 @@ impl Writer<'_> {
         let mut out = serde_json::Map::new();
         for key in map.keys() {
             if let Some(value) = map.get(&key) {
-                out.insert(key.show(), self.value(&value, path)?);
+                let name = key.show();
+                self.budget.traverse(name.len())?;
+                out.insert(name, self.value(&value, path)?);
             }
         }
         Ok(Json::Object(out))

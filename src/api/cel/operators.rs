@@ -42,7 +42,8 @@ pub(super) fn add<'a>(work: &mut Work<'_, 'a>, arguments: &[Value<'a>]) -> Outco
 }
 
 fn join<'a>(budget: &mut Budget, left: &List<'a>, right: &List<'a>) -> Outcome<'a> {
-    budget.traverse(left.len() + right.len())?;
+    // An item takes several times the memory of ten bytes of text.
+    budget.spend((left.len() + right.len()) as u64 / 4)?;
     let items = match left.items() {
         Items::Atomic => left.iter().chain(right.iter()).collect(),
         kind => union(budget, left, right, kind)?,

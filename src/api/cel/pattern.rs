@@ -52,6 +52,11 @@ impl Pattern {
         Err(refused)
     }
 
+    /// The work that [`Pattern::new`] did, in multiples of a small expression's. A failure counts as the largest.
+    pub(super) fn weight_of(compiled: &Result<Self, String>) -> u64 {
+        compiled.as_ref().map_or_else(|_| SIZES.last().map_or(1, |(_, weight)| *weight), |pattern| pattern.weight)
+    }
+
     /// Whether it is found in a text.
     pub fn is_match(&self, text: &str) -> bool {
         self.regex.is_match(text)
@@ -151,9 +156,11 @@ fn translate(text: &str) -> String {
 
 /// Whether what follows a `{` makes it a count. Where not, Go takes the brace for itself.
 fn is_repetition(after: &str) -> bool {
-    let Some((inside, _)) = after.split_once('}') else {
+    let end = after.find(|c: char| !c.is_ascii_digit() && c != ',').unwrap_or(after.len());
+    let (inside, rest) = after.split_at(end);
+    if !rest.starts_with('}') {
         return false;
-    };
+    }
     let (least, most) = inside.split_once(',').unwrap_or((inside, ""));
     !least.is_empty() && least.bytes().chain(most.bytes()).all(|byte| byte.is_ascii_digit())
 }

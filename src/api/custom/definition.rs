@@ -82,6 +82,10 @@ fn kind(definition: &Value, version: &Value, storage: Option<Arc<CustomKind>>, s
         converter: (definition.text("spec.conversion.strategy") == "Webhook")
             .then(|| definition.at("spec.conversion.webhook").clone()),
         deprecation: version.flag("deprecated").then(|| deprecation(definition, version)),
+        list_kind: match names.text("listKind") {
+            "" => format!("{}List", names.text("kind")),
+            own => own.to_owned(),
+        },
         storage,
         since,
     }

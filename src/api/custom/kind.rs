@@ -31,6 +31,8 @@ pub struct CustomKind {
     pub(super) converter: Option<Value>,
     /// See [`Strategy::deprecation`].
     pub(super) deprecation: Option<String>,
+    /// See [`Strategy::list_kind`].
+    pub(super) list_kind: String,
     /// The revision of the definition. Objects that were written since are as it wants them.
     pub(super) since: u64,
 }
@@ -59,13 +61,27 @@ impl CustomKind {
         if causes.is_empty() {
             causes = rules::judge(&self.schema, object, old, false);
         }
-        if self.info.has(Subresource::Scale)
-            && let Some(count) = object.int(&self.scale[0])
-            && !(0..=i64::from(i32::MAX)).contains(&count)
-            && old.is_none_or(|old| old.int(&self.scale[0]) != Some(count))
-        {
-            let why = "should be a non-negative integer";
-            causes.push(Cause::invalid(self.scale[0].as_str(), count, why));
+        if self.info.has(Subresource::Scale) {
+            causes.extend(self.scale_faults(object, old));
+        }
+        causes
+    }
+
+    /// The fields behind the scale subresource fit a `Scale`, whatever the schema allows.
+    fn scale_faults(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
+        let changed = |path: &str| {
+            Some(object.at(path)).filter(|value| !value.is_null() && old.is_none_or(|old| old.at(path) != *value))
+        };
+        let [spec_replicas, status_replicas, selector] = self.scale.each_ref().map(String::as_str);
+        let is_count = |value: &Value| value.as_i64().is_some_and(|count| (0..=i64::from(i32::MAX)).contains(&count));
+        let mut causes = Vec::new();
+        for path in [spec_replicas, status_replicas] {
+            if let Some(value) = changed(path).filter(|value| !is_count(value)) {
+                causes.push(Cause::invalid(path, value.clone(), "should be a non-negative integer"));
+            }
+        }
+        if let Some(value) = changed(selector).filter(|value| !selector.is_empty() && !value.is_string()) {
+            causes.push(Cause::invalid(selector, value.clone(), "should be a label selector in string form"));
         }
         causes
     }
@@ -93,6 +109,10 @@ impl Strategy for CustomKind {
         self.deprecation.as_deref()
     }
 
+    fn list_kind(&self) -> String {
+        self.list_kind.clone()
+    }
+
     fn converter(&self) -> Option<&Value> {
         self.converter.as_ref()
     }
@@ -100,6 +120,8 @@ impl Strategy for CustomKind {
     fn to_stored(&self, mut object: Value) -> Value {
         if let Some(storage) = &self.storage {
             set(&mut object, "apiVersion", storage.info.api_version());
+            // Readers of the storage version get the stored bytes, without another pass of defaulting.
+            fill::default(&storage.schema, &mut object);
         }
         object
     }

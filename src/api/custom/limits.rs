@@ -2,6 +2,7 @@
 
 use super::earlier::Earlier;
 use super::{Structural, Type, fill, formats, rules};
+use crate::bounds::child_path;
 use crate::cause::invalid_each;
 use crate::cel::Pattern;
 use crate::status::Cause;
@@ -84,11 +85,6 @@ fn cause(reason: &str, field: &str, message: String) -> Cause {
     Cause { reason: reason.to_owned(), message, field: field.to_owned() }
 }
 
-/// A name that stands at a path; the object itself has none.
-fn below(path: &str, name: &str) -> String {
-    if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
-}
-
 /// What is wrong with a value and all within it.
 pub fn faults(schema: &Structural, value: &Value, path: &str) -> Vec<Cause> {
     let mut found = Vec::new();
@@ -160,13 +156,13 @@ fn judge(schema: &Structural, value: &Value, old: Option<&Value>, path: &str, fo
                 found.extend(of_embedded(value, path));
             }
             for name in limits.required.iter().filter(|name| !map.contains_key(*name)) {
-                found.push(Cause::required(below(path, name), ""));
+                found.push(Cause::required(child_path(path, name), ""));
             }
             for (name, inner) in map {
                 if schema.embedded_field(name).is_none()
                     && let Some(schema) = schema.fields.get(name).or(schema.entries.as_deref())
                 {
-                    judge(schema, inner, old.and_then(|old| old.get(name)), &below(path, name), found);
+                    judge(schema, inner, old.and_then(|old| old.get(name)), &child_path(path, name), found);
                 }
             }
         }
@@ -177,7 +173,7 @@ fn judge(schema: &Structural, value: &Value, old: Option<&Value>, path: &str, fo
 
 /// What is wrong with a whole object within another.
 fn of_embedded(object: &Value, path: &str) -> Vec<Cause> {
-    let at = |field: &str| below(path, field);
+    let at = |field: &str| child_path(path, field);
     let mut found = match object.text("apiVersion") {
         "" => vec![Cause::required(at("apiVersion"), "")],
         version if version.matches('/').count() > 1 => {
@@ -339,7 +335,7 @@ fn keys_are_unique(schema: &Structural, items: &[Value], path: &str, found: &mut
         let keys: serde_json::Map<String, Value> =
             schema.keys.iter().filter_map(|key| Some(((*key).to_owned(), item.get(key)?.clone()))).collect();
         let keys = Value::Object(keys);
-        if !seen.insert(keys.to_string()) {
+        if !seen.insert(keys.to_string()) && found.len() < TOLD_MOST {
             found.push(Cause::duplicate(format!("{path}[{at}]"), keys));
         }
     }

@@ -2,6 +2,7 @@
 
 use super::earlier::Earlier;
 use super::{Structural, Type, sizes};
+use crate::bounds::{MAX_REPORTED, child_path, truncated};
 use crate::cel::{self, Budget, Environment, Expression, Fault, Inputs, Items, Kind};
 use crate::schema::ListKind;
 use crate::status::Cause;
@@ -61,7 +62,13 @@ impl Rule {
         path: &str,
         budget: &mut Budget,
     ) -> Option<Cause> {
-        let Ok(rule) = &self.compiled else { return None };
+        let rule = match &self.compiled {
+            Ok(rule) => rule,
+            // The CRD was accepted by another release. Skipping the rule would admit what it forbids.
+            Err(error) => {
+                return Some(Cause::invalid(path, schema.kind.word(), format!("rule compile error: {error}")));
+            }
+        };
         let mut inputs = Inputs::new().with_schema("self", value, schema);
         if self.optional_old {
             inputs = inputs.with_optional("oldSelf", old, Some(schema));
@@ -129,7 +136,9 @@ fn walk(
     budget: &mut Budget,
     found: &mut Vec<Cause>,
 ) {
-    if !schema.has_rules || !changes && old == Some(value) {
+    // Rules do not apply to null, and a null is no old value.
+    let old = old.filter(|old| !old.is_null());
+    if !schema.has_rules || value.is_null() || found.len() >= MAX_REPORTED || !changes && old == Some(value) {
         return;
     }
     for rule in schema.rules() {
@@ -143,10 +152,10 @@ fn walk(
                 if schema.embedded_field(name).is_none()
                     && let Some(field) = schema.fields.get(name).or(schema.entries.as_deref())
                 {
-                    let below = match path {
-                        _ if !schema.fields.contains_key(name) => format!("{path}[{name}]"),
-                        "" => name.clone(),
-                        _ => format!("{path}.{name}"),
+                    let below = if schema.fields.contains_key(name) {
+                        child_path(path, name)
+                    } else {
+                        format!("{}[{}]", truncated(path), truncated(name))
                     };
                     walk(field, inner, old.and_then(|old| old.get(name)), changes, &below, budget, found);
                 }

@@ -313,3 +313,65 @@ fn a_schema_judges_names_objects_within_and_fractions() {
     let object = json!({ "metadata": {}, "whole": {}, "step": 0.35, "word": "ä" });
     assert_eq!(wrong(object), ["step", "whole.apiVersion", "whole.kind", "word"]);
 }
+
+/// The versions of a CRD whose `spec` has these schemas; the first is stored.
+fn with_specs(specs: &[Value]) -> Vec<Arc<dyn Strategy>> {
+    let version = |(at, spec): (usize, &Value)| {
+        let schema = json!({ "type": "object", "properties": { "spec": spec } });
+        let scale = json!({ "specReplicasPath": ".spec.want", "statusReplicasPath": ".spec.have", "labelSelectorPath": ".spec.by" });
+        json!({
+            "name": format!("v{}", at + 1), "served": true, "storage": at == 0,
+            "schema": { "openAPIV3Schema": schema }, "subresources": { "scale": scale },
+        })
+    };
+    let mut definition = definition();
+    definition["spec"]["versions"] = specs.iter().enumerate().map(version).collect();
+    kinds_of(&definition, 10)
+}
+
+#[test]
+fn rules_skip_nulls_and_fail_closed_when_they_do_not_compile() {
+    let field = |rule: &str| {
+        let name = json!({ "type": "string", "nullable": true, "x-kubernetes-validations": [{ "rule": rule }] });
+        with_specs(&[json!({ "type": "object", "properties": { "name": name } })]).remove(0)
+    };
+    let (null, named) = (object(json!({ "name": null })), object(json!({ "name": "a" })));
+    assert_eq!(field("self.startsWith('a')").validate(&null), []);
+    assert_eq!(field("self == oldSelf").validate_update(&named, &null, None), []);
+    assert!(field("self.unknown()").validate(&named)[0].message.contains("rule compile error"));
+}
+
+#[test]
+fn null_map_entries_are_dropped() {
+    let kind = with_specs(&[json!({ "type": "object", "additionalProperties": { "type": "string" } })]).remove(0);
+    let mut made = object(json!({ "a": null, "b": "x" }));
+    kind.default(&mut made);
+    assert_eq!(made["spec"], json!({ "b": "x" }));
+}
+
+#[test]
+fn defaults_stop_at_the_size_of_the_largest_object() {
+    let item =
+        json!({ "type": "object", "properties": { "text": { "type": "string", "default": "x".repeat(100_000) } } });
+    let kind = with_specs(&[json!({ "type": "array", "items": item })]).remove(0);
+    let mut made = object(vec![json!({}); 1000].into());
+    kind.default(&mut made);
+    assert_eq!(made.list("spec").iter().filter(|item| item.has("text")).count(), 84);
+}
+
+#[test]
+fn stored_bytes_have_the_defaults_of_the_storage_version() {
+    let spec = |size: Value| json!({ "type": "object", "properties": { "size": size } });
+    let kinds = with_specs(&[spec(json!({ "type": "integer", "default": 3 })), spec(json!({ "type": "integer" }))]);
+    let stored = kinds[1].to_stored(object(json!({})));
+    // Revision 0 is older than the CRD, and takes the full path.
+    assert_eq!(kinds[0].shown(stored.to_string().as_bytes(), 0), Some(stored));
+}
+
+#[test]
+fn fields_behind_the_scale_subresource_fit_a_scale() {
+    let kind = with_specs(&[json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })]).remove(0);
+    assert_eq!(kind.validate(&object(json!({ "want": 1, "have": 0, "by": "a=b" }))), []);
+    let causes = kind.validate(&object(json!({ "want": "3", "have": -1, "by": {} })));
+    assert_eq!(causes.iter().map(|cause| &*cause.field).collect::<Vec<_>>(), ["spec.want", "spec.have", "spec.by"]);
+}

@@ -3,6 +3,9 @@
 
 use serde_json::Value;
 
+/// Most values that a step yields. Each union or `..` in a path can multiply their number.
+const MAX_MATCHES: usize = 1 << 20;
+
 /// A template, ready to be filled in.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Template(Vec<Piece>);
@@ -279,7 +282,7 @@ fn bracket(inner: &str) -> Result<Step, Wrong> {
 fn find<'a>(steps: &[Step], value: &'a Value) -> Vec<&'a Value> {
     let mut found = vec![value];
     for step in steps {
-        found = found.into_iter().flat_map(|value| take(step, value)).collect();
+        found = found.into_iter().flat_map(|value| take(step, value)).take(MAX_MATCHES).collect();
     }
     found
 }
@@ -305,7 +308,7 @@ fn take<'a>(step: &Step, value: &'a Value) -> Vec<&'a Value> {
             };
             items().get(from.map_or(0, place)..to.map_or(length, place)).into_iter().flatten().collect()
         }
-        Step::Union(steps) => steps.iter().flat_map(|step| take(step, value)).collect(),
+        Step::Union(steps) => steps.iter().flat_map(|step| take(step, value)).take(MAX_MATCHES).collect(),
         Step::Deep => {
             let mut all = vec![value];
             let inner: Vec<&Value> = match value {

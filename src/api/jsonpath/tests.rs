@@ -67,3 +67,10 @@ fn what_must_be_there_is_missed_by_its_name() {
         assert_eq!(missed(template), Err(format!("jsonpath: {name} is not found")), "{template}");
     }
 }
+
+#[test]
+fn unions_do_not_multiply_matches_without_limit() {
+    let nested = (0..22).fold(json!(1), |inner, _| json!([inner]));
+    let path = Template::parse_path(&"[0,0]".repeat(22)).unwrap();
+    assert_eq!(path.all(&nested).len(), 1 << 20);
+}

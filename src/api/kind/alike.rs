@@ -86,6 +86,8 @@ fn is_drawn(text: &str) -> bool {
 }
 
 fn digest(value: &Value, hasher: &mut DefaultHasher, size: &mut usize) {
+    // Numbers and empty objects take memory, too.
+    *size += 4;
     match value {
         Value::Null => hasher.write_u8(0),
         Value::Bool(said) => said.hash(hasher),
@@ -127,9 +129,12 @@ fn is_like<'a>(one: &'a Value, other: &'a Value, drawn: &mut Option<(&'a str, &'
             one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_like(one, other, drawn))
         }
         (Value::Object(one), Value::Object(other)) => {
+            let same_key = |a: &String, b: &String| a == b && !a.contains(TOKEN_VOLUME);
             one.len() == other.len()
-                && one.iter().zip(other).all(|((a, one), (b, other))| a == b && is_like(one, other, drawn))
+                && one.iter().zip(other).all(|((a, one), (b, other))| same_key(a, b) && is_like(one, other, drawn))
         }
+        // It may refer to one of the two generated names and not to the other.
+        (Value::String(text), _) if text.contains(TOKEN_VOLUME) => false,
         _ => one == other,
     }
 }

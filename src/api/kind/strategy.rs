@@ -48,6 +48,11 @@ pub trait Strategy: Send + Sync + 'static {
     /// What its objects are made of.
     fn schema(&self) -> Schema<'_>;
 
+    /// The `kind` of a list of its objects.
+    fn list_kind(&self) -> String {
+        format!("{}List", self.info().kind)
+    }
+
     /// The kind whose objects are stored for those of this one; `None`: they are stored as they are.
     fn stored_as(&self) -> Option<&dyn Strategy> {
         None

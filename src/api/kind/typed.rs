@@ -213,7 +213,9 @@ impl<K: Kind> Strategy for Typed<K> {
     }
 
     fn shown(&self, json: &[u8], _: u64) -> Option<Value> {
-        K::STORED_AS.and_then(|_| serde_json::from_slice(json).ok()).map(K::from_stored)
+        let mut object = K::STORED_AS.and_then(|_| serde_json::from_slice(json).ok()).map(K::from_stored)?;
+        schema::add_unset_fields(self.schema(), &mut object);
+        Some(object)
     }
 
     fn stored_field<'a>(&self, path: &'a str) -> &'a str {

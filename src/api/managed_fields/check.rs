@@ -2,6 +2,7 @@
 
 use super::fields::shown;
 use super::place::{Expected, Items, Keys, Parts, Place};
+use crate::bounds::truncated;
 use crate::kind::Strategy;
 use serde_json::{Map, Value};
 
@@ -18,10 +19,11 @@ pub fn check(kind: &dyn Strategy, config: &Value) -> Vec<String> {
 
 fn below(step: &str, mut faults: Vec<String>) -> Vec<String> {
     faults.truncate(TOLD_MOST);
+    let step = truncated(step);
     for fault in &mut faults {
         // The path ends where the words begin.
         let colon = if fault.starts_with(['.', '[']) { "" } else { ": " };
-        *fault = format!("{step}{colon}{fault}");
+        *fault = format!("{step}{colon}{}", truncated(fault));
     }
     faults
 }

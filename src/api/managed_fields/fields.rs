@@ -1,5 +1,6 @@
 //! A set of field paths, kept in the form in which `fieldsV1` writes it: nothing is converted when it is read or written.
 
+use crate::bounds::truncated;
 use serde_json::{Map, Value};
 
 /// Stands among the steps below a path that is in the set itself. A path without steps below it needs none.
@@ -127,16 +128,16 @@ fn subtract(mine: &mut Map<String, Value>, theirs: &Map<String, Value>) {
 
 fn add(mine: &mut Map<String, Value>, theirs: Map<String, Value>) {
     for (step, theirs) in theirs {
-        let (Some(Value::Object(below)), Value::Object(theirs)) = (mine.get_mut(&step), &theirs) else {
-            mine.insert(step, theirs);
-            continue;
-        };
-        if step != ITSELF {
-            let itself = is_itself(below) || is_itself(theirs);
-            add(below, theirs.clone());
-            if itself && !below.is_empty() {
-                below.insert(ITSELF.to_owned(), leaf());
+        match (mine.get_mut(&step), theirs) {
+            (Some(Value::Object(_)), Value::Object(_)) if step == ITSELF => {}
+            (Some(Value::Object(below)), Value::Object(theirs)) => {
+                let itself = is_itself(below) || is_itself(&theirs);
+                add(below, theirs);
+                if itself && !below.is_empty() {
+                    below.insert(ITSELF.to_owned(), leaf());
+                }
             }
+            (_, theirs) => drop(mine.insert(step, theirs)),
         }
     }
 }
@@ -155,7 +156,7 @@ fn common(mine: &Map<String, Value>, theirs: &Map<String, Value>) -> Map<String,
 
 fn paths(set: &Map<String, Value>, path: &str, out: &mut Vec<String>) {
     let steps: Vec<(String, Below<'_>)> =
-        Below(set).steps().map(|(step, below)| (format!("{path}{}", shown(step)), below)).collect();
+        Below(set).steps().map(|(step, below)| ([truncated(path), truncated(&shown(step))].concat(), below)).collect();
     out.extend(steps.iter().filter(|(_, below)| below.itself()).map(|(path, _)| path.clone()));
     for (path, below) in &steps {
         paths(below.0, path, out);

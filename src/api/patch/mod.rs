@@ -47,7 +47,7 @@ pub fn json(object: &Value, patch: &Value) -> Result<Value, PatchError> {
         return Err(PatchError { code: 413, message });
     }
     let mut patched = object.clone();
-    let mut budget = Budget::default();
+    let mut budget = Budget::new(object, patch);
     for (index, operation) in operations.into_iter().enumerate() {
         let Some(operation) = operation::read(&patched, operation)? else {
             continue;
@@ -197,5 +197,23 @@ mod tests {
         assert_eq!(super::merge(&json!({}), &deep).unwrap_err().code, 422);
         let (definitions, any) = (crate::registry::definitions(), crate::schema::Shape::Any);
         assert_eq!(super::strategic(definitions, &any, &json!({}), &deep).unwrap_err().code, 422);
+    }
+
+    #[test]
+    fn json_patches_do_not_shift_long_lists_without_limit() {
+        let removals = |index: usize| vec![json!({ "op": "remove", "path": format!("/l/{index}") }); 5000].into();
+        let object = json!({ "l": vec![0; 30_000] });
+        assert!(super::json(&object, &removals(0)).unwrap_err().message.contains("replace the whole list"));
+        assert!(super::json(&object, &removals(24_000)).is_ok());
+    }
+
+    /// A linear search for each item would take hours here.
+    #[test]
+    fn strategic_patches_merge_long_lists() {
+        let names: Vec<String> = (0..40_000).map(|number| format!("a/{number}")).collect();
+        let owners: Vec<_> = names.iter().map(|name| json!({ "uid": name })).collect();
+        let object = json!({ "metadata": { "finalizers": names, "ownerReferences": owners } });
+        let shape = crate::registry::shape(crate::registry::by_resource("", "v1", "pods").unwrap().info());
+        assert!(super::strategic(crate::registry::definitions(), shape, &object, &object).unwrap() == object);
     }
 }

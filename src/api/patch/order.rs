@@ -1,34 +1,41 @@
 //! Where the items of a merged list stand.
 
 use serde_json::Value;
+use std::collections::HashMap;
 
 /// What tells an item from the others: its merge key, or the whole of a scalar.
 fn id<'a>(item: &'a Value, key: &str) -> Option<&'a Value> {
     if key.is_empty() { Some(item) } else { item.get(key) }
 }
 
-fn place(list: &[Value], item: &Value, key: &str) -> Option<usize> {
-    let wanted = id(item, key)?;
-    list.iter().position(|have| id(have, key) == Some(wanted))
+/// The first position of each item of a list.
+pub(super) fn positions<'a>(list: &'a [Value], key: &str) -> HashMap<&'a Value, usize> {
+    list.iter().enumerate().rev().filter_map(|(at, item)| Some((id(item, key)?, at))).collect()
 }
 
 /// A merged list in its order: the items that `wanted` lists in that one's, the others in the server's. The two stand
 /// interleaved: an item of the server's own goes before the first listed one that it preceded on the server.
 pub(super) fn interleaved(merged: Vec<Value>, wanted: &[Value], server: &[Value], key: &str) -> Vec<Value> {
+    let (wanted, server) = (positions(wanted, key), positions(server, key));
     let mut out = Vec::with_capacity(merged.len());
-    let (mut listed, mut others): (Vec<Value>, Vec<Value>) =
-        merged.into_iter().partition(|item| place(wanted, item, key).is_some());
-    listed.sort_by_key(|item| place(wanted, item, key));
-    others.sort_by_key(|item| place(server, item, key).unwrap_or(usize::MAX));
-    let precedes = |left: &Value, right: &Value| matches!((place(server, left, key), place(server, right, key)), (Some(left), Some(right)) if left < right);
+    let (mut listed, mut others) = (Vec::new(), Vec::new());
+    for item in merged {
+        let [in_wanted, on_server] = [&wanted, &server].map(|list| list.get(id(&item, key)?).copied());
+        match in_wanted {
+            Some(at) => listed.push((at, on_server, item)),
+            None => others.push((on_server.unwrap_or(usize::MAX), item)),
+        }
+    }
+    listed.sort_by_key(|(at, ..)| *at);
+    others.sort_by_key(|(at, _)| *at);
     let mut others = others.into_iter().peekable();
-    for item in listed {
-        while let Some(other) = others.next_if(|other| precedes(other, &item)) {
+    for (_, on_server, item) in listed {
+        while let Some((_, other)) = others.next_if(|(at, _)| on_server.is_some_and(|own| *at < own)) {
             out.push(other);
         }
         out.push(item);
     }
-    out.extend(others);
+    out.extend(others.map(|(_, item)| item));
     out
 }
 

@@ -2,15 +2,20 @@
 //!
 //! Upstream's `strategicpatch`: <https://kubernetes.io/docs/tasks/manage-kubernetes-objects/update-api-object-kubectl-patch/>.
 
-use super::order::{follows, interleaved};
+use super::order::{follows, interleaved, positions};
 use super::{PatchError, fields, shallow};
 use crate::schema::{Definitions, Field, PatchStrategy, Shape};
-use serde_json::{Map, Value};
+use crate::value::size_within;
+use serde_json::{Map, Value, json};
+use std::cell::Cell;
+use std::collections::{HashMap, HashSet};
 
 const DIRECTIVE: &str = "$patch";
 const RETAIN_KEYS: &str = "$retainKeys";
 const DELETE_FROM: &str = "$deleteFromPrimitiveList/";
 const ORDER: &str = "$setElementOrder/";
+/// Most bytes of list items that are merged again because the patch repeats their merge key.
+const MAX_REPEATED_BYTES: usize = 256 * 1024;
 
 /// Applies `patch` to `object`, which has this shape.
 ///
@@ -19,13 +24,14 @@ const ORDER: &str = "$setElementOrder/";
 pub fn strategic(definitions: &Definitions, shape: &Shape, object: &Value, patch: &Value) -> Result<Value, PatchError> {
     shallow(patch)?;
     let patch = fields(patch)?;
-    let merger = Merger { definitions };
+    let merger = Merger { definitions, repeat_budget: Cell::new(MAX_REPEATED_BYTES) };
     let original = object.as_object().cloned().unwrap_or_default();
     Ok(Value::Object(merger.maps(shape, original, patch)?))
 }
 
 struct Merger<'a> {
     definitions: &'a Definitions,
+    repeat_budget: Cell<usize>,
 }
 
 /// How one field's list merges.
@@ -70,17 +76,14 @@ impl<'a> Merger<'a> {
     ) -> Result<Map<String, Value>, PatchError> {
         match patch.get(DIRECTIVE).map(Value::as_str) {
             None | Some(Some("merge")) => {}
-            Some(Some("replace")) => {
-                let mut replaced = patch.clone();
-                replaced.remove(DIRECTIVE);
-                return Ok(without_nulls(replaced));
-            }
+            Some(Some("replace")) => return Ok(without_nulls(patch)),
             Some(Some("delete")) => return Ok(Map::new()),
             Some(other) => return Err(unknown_directive(other, patch.get(DIRECTIVE))),
         }
         if let Some(kept) = patch.get(RETAIN_KEYS) {
             let kept = kept.as_array().ok_or_else(|| PatchError::malformed("$retainKeys must be a list"))?;
-            let keeps = |name: &str| kept.iter().any(|key| key == name);
+            let kept: HashSet<&str> = kept.iter().filter_map(Value::as_str).collect();
+            let keeps = |name: &str| kept.contains(name);
             if let Some(name) = patch.iter().find_map(|(name, value)| {
                 // What a null takes away is not kept, and need not be listed.
                 (!value.is_null() && !name.starts_with('$') && !keeps(name)).then_some(name)
@@ -174,7 +177,7 @@ impl<'a> Merger<'a> {
             return Ok(patch.iter().filter(|item| !is_replace(item)).map(clean).collect());
         }
         // What goes has gone before anything is merged.
-        let mut merges = Vec::new();
+        let (mut merges, mut deleted) = (Vec::new(), HashSet::new());
         for item in patch {
             let Some(map) = item.as_object() else {
                 return Err(PatchError::malformed(format!("a list merged by {key} must hold objects only")));
@@ -185,22 +188,40 @@ impl<'a> Merger<'a> {
             };
             match map.get(DIRECTIVE).map(Value::as_str) {
                 None | Some(Some("merge")) => merges.push((id, map)),
-                Some(Some("delete")) => original.retain(|have| have.get(key) != Some(id)),
+                Some(Some("delete")) => {
+                    deleted.insert(id);
+                }
                 Some(other) => return Err(unknown_directive(other, map.get(DIRECTIVE))),
             }
         }
+        original.retain(|have| have.get(key).is_none_or(|id| !deleted.contains(id)));
         let mut merged = original.clone();
+        let mut index: HashMap<&Value, usize> = positions(&original, key);
+        let mut merged_before = HashSet::new();
         for (id, map) in &merges {
-            match merged.iter_mut().find(|have| have.get(key) == Some(*id)) {
-                Some(have) => {
-                    let here = have.as_object().cloned().unwrap_or_default();
-                    *have = Value::Object(self.maps(shape, here, map)?);
-                }
-                None => merged.push(Value::Object(self.maps(shape, Map::new(), map)?)),
+            let at = *index.entry(*id).or_insert(merged.len());
+            if at == merged.len() {
+                merged.push(Value::Null);
             }
+            let Some(have) = merged.get_mut(at) else { continue };
+            if !merged_before.insert(at) {
+                self.charge_repeat(have)?;
+            }
+            let here = if let Value::Object(here) = have.take() { here } else { Map::new() };
+            *have = Value::Object(self.maps(shape, here, map)?);
         }
-        let wanted: Vec<Value> = merges.iter().map(|(_, map)| Value::Object((*map).clone())).collect();
+        let wanted: Vec<Value> = merges.iter().map(|(id, _)| json!({ key: id })).collect();
         Ok(interleaved(merged, &wanted, &original, key))
+    }
+
+    /// A patch may name one item many times, and each merge costs up to the size of that item.
+    fn charge_repeat(&self, item: &Value) -> Result<(), PatchError> {
+        let left = self.repeat_budget.get();
+        let size = size_within(item, left);
+        let size =
+            size.ok_or_else(|| PatchError::unfit("the patch repeats merge keys too often: list each item once"))?;
+        self.repeat_budget.set(left - size);
+        Ok(())
     }
 
     /// `$setElementOrder`: the items that it lists stand in that order; the others keep theirs, and their places if they can.
@@ -237,6 +258,7 @@ fn delete_scalars(original: &mut Map<String, Value>, field: &str, values: &Value
     let values =
         values.as_array().ok_or_else(|| PatchError::malformed(format!("{DELETE_FROM}{field} must be a list")))?;
     if let Some(Value::Array(list)) = original.get_mut(field) {
+        let values: HashSet<&Value> = values.iter().collect();
         list.retain(|have| !values.contains(have));
         if list.is_empty() {
             original.remove(field);
@@ -246,26 +268,21 @@ fn delete_scalars(original: &mut Map<String, Value>, field: &str, values: &Value
 }
 
 fn union(original: &[Value], patch: &[Value]) -> Vec<Value> {
-    let mut union = Vec::<Value>::with_capacity(original.len());
-    for item in original.iter().chain(patch) {
-        if !union.contains(item) {
-            union.push(item.clone());
-        }
-    }
-    union
+    let mut seen = HashSet::new();
+    original.iter().chain(patch).filter(|item| seen.insert(*item)).cloned().collect()
 }
 
-fn without_nulls(map: Map<String, Value>) -> Map<String, Value> {
-    map.into_iter()
+fn without_nulls(map: &Map<String, Value>) -> Map<String, Value> {
+    map.iter()
         .filter(|(name, value)| !value.is_null() && !name.starts_with('$'))
-        .map(|(name, value)| (name, clean(&value)))
+        .map(|(name, value)| (name.clone(), clean(value)))
         .collect()
 }
 
 /// A value of a patch as it stands in an object: nulls and directives gone.
 fn clean(value: &Value) -> Value {
     match value {
-        Value::Object(map) => Value::Object(without_nulls(map.clone())),
+        Value::Object(map) => Value::Object(without_nulls(map)),
         Value::Array(items) => Value::Array(items.iter().map(clean).collect()),
         other => other.clone(),
     }

@@ -1,6 +1,6 @@
 //! From the facts of the types to [`Shape`]s, each type when it is first asked for.
 
-use super::facts::{self, TypeFacts};
+use super::facts::{self, FieldFacts, TypeFacts};
 use super::{Field, FieldRule, Fields, Shape, Struct};
 use std::sync::OnceLock;
 
@@ -45,6 +45,7 @@ impl Definitions {
             required: facts.required(),
             keeps_zero: facts.pointer() || facts.written_empty(),
             by_value: !facts.pointer(),
+            always_written: is_always_written(&facts),
             rule: FieldRule::of(&facts),
             facts,
         });
@@ -72,6 +73,13 @@ impl Definitions {
             _ => facts::reference(package, word).and_then(|name| self.by_name(&name)).cloned().unwrap_or(Shape::Any),
         }
     }
+}
+
+/// `omitempty` has no effect on a struct that is held by value, which includes times and quantities. Only `creationTimestamp` is
+/// tagged `omitzero`.
+fn is_always_written(field: &FieldFacts) -> bool {
+    let is_struct = !field.shape.starts_with(['[', '{']) && facts::reference("", field.shape).is_some();
+    field.written_empty() || is_struct && !field.pointer() && field.name != "creationTimestamp"
 }
 
 /// Types that are no objects with known fields.

@@ -1,6 +1,7 @@
 //! Client JSON against a shape: canonical values out, unknown fields and wrong types reported with their paths.
 
 use super::{Definitions, Field, Shape, Struct, Unknown};
+use crate::bounds::{MAX_REPORTED, truncated};
 use crate::quantity::Quantity;
 use crate::status::Cause;
 use crate::{kind::Decoded, time};
@@ -9,15 +10,22 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 use std::fmt::Write as _;
 
+/// Most structs in one object. Three bytes of JSON (`{},`) can stand for kilobytes of defaults, typed fields and error messages.
+const MAX_STRUCTS: usize = 100_000;
+
 /// Decodes `json` as a `shape`, in place: nulls and optional zero values are left out as upstream's types leave them out,
 /// quantities, times and base64 are canonical.
 ///
 /// # Errors
-/// Every value of a wrong type, with its path.
+/// Values of a wrong type with their paths, at most [`MAX_REPORTED`].
 pub fn decode(definitions: &Definitions, shape: &Shape, json: Value) -> Result<Decoded, Vec<Cause>> {
-    let mut walk = Walk { definitions, path: String::new(), unknown: Vec::new(), causes: Vec::new() };
+    let mut walk = Walk { definitions, path: String::new(), unknown: Vec::new(), causes: Vec::new(), structs: 0 };
     let mut object = json;
     walk.value(shape, &mut object);
+    if walk.structs > MAX_STRUCTS {
+        let why = format!("has {} nested objects; at most {MAX_STRUCTS} are allowed", walk.structs);
+        return Err(vec![Cause::forbidden("<root>", why)]);
+    }
     if walk.causes.is_empty() { Ok(Decoded { object, unknown: walk.unknown }) } else { Err(walk.causes) }
 }
 
@@ -26,6 +34,7 @@ struct Walk<'a> {
     path: String,
     unknown: Vec<Unknown>,
     causes: Vec<Cause>,
+    structs: usize,
 }
 
 impl Walk<'_> {
@@ -48,12 +57,18 @@ impl Walk<'_> {
     }
 
     fn wrong(&mut self, value: &mut Value, expected: &str) {
-        self.causes.push(Cause::wrong_type(self.path.clone(), value, expected));
+        self.report(|path| Cause::wrong_type(path, value, expected));
         *value = Value::Null;
     }
 
+    fn report(&mut self, cause: impl FnOnce(&str) -> Cause) {
+        if self.causes.len() < MAX_REPORTED {
+            self.causes.push(cause(truncated(&self.path)));
+        }
+    }
+
     fn bad(&mut self, value: &str, why: String) -> Value {
-        self.causes.push(Cause::invalid(self.path.clone(), value, why));
+        self.report(|path| Cause::invalid(path, value, why));
         Value::Null
     }
 
@@ -100,11 +115,13 @@ impl Walk<'_> {
     }
 
     fn fields(&mut self, found: &Struct, map: &mut Map<String, Value>) {
+        self.structs += 1;
         map.retain(|name, value| {
             let mark = self.field(name);
             let kept = match found.fields.get(name) {
+                None if self.unknown.len() >= MAX_REPORTED => false,
                 None => {
-                    let unknown = Unknown::new(&self.path, name, found.fields.names(), self.unknown.len());
+                    let unknown = Unknown::new(truncated(&self.path), name, found.fields.names(), self.unknown.len());
                     self.unknown.push(unknown);
                     false
                 }
@@ -145,7 +162,7 @@ impl Walk<'_> {
             Ok(_) => Value::from(tight),
             Err(error) => {
                 let why = format!("must be base64-encoded: {error}");
-                self.causes.push(Cause::invalid(self.path.clone(), "<not shown>", why));
+                self.report(|path| Cause::invalid(path, "<not shown>", why));
                 Value::Null
             }
         }

@@ -3,6 +3,7 @@
 //! Decoding, strategic merge, field ownership, protobuf and OpenAPI all walk this one tree.
 
 mod compile;
+mod complete;
 mod decode;
 pub mod facts;
 mod fields;
@@ -13,6 +14,7 @@ mod tests;
 mod unknown;
 
 pub use compile::Definitions;
+pub use complete::{add_unset_fields, add_zero_values};
 pub use decode::decode;
 pub use facts::{FieldFacts, TypeFacts};
 pub use fields::Fields;
@@ -65,6 +67,8 @@ pub struct Field {
     pub keeps_zero: bool,
     /// Upstream's type holds it by value: it is there in an empty object too.
     pub by_value: bool,
+    /// kube-apiserver writes its key even when it is unset.
+    pub always_written: bool,
     /// How its lists and maps merge.
     pub rule: Option<&'static FieldRule>,
     /// The rest of what is known of it.

@@ -175,3 +175,12 @@ fn zeros_that_mean_nothing_are_left_out_and_the_others_stay() {
     let endpoint = json!({ "addresses": [], "nodeName": "", "conditions": { "ready": false } });
     assert_eq!(decoded("io.k8s.api.discovery.v1.Endpoint", endpoint.clone()), endpoint);
 }
+
+#[test]
+fn reports_and_nested_objects_are_limited() {
+    let kind = registry::by_resource("", "v1", "pods").unwrap();
+    let containers = |item: Value, count: usize| kind.decode(json!({ "spec": { "containers": vec![item; count] } }));
+    assert_eq!(containers(json!({ "x": 1 }), 500).unwrap().unknown.len(), 100);
+    assert_eq!(containers(json!(1), 500).unwrap_err().len(), 100);
+    assert!(containers(json!({}), 100_001).unwrap_err()[0].message.contains("at most 100000"));
+}

@@ -1,5 +1,6 @@
 //! Any self-describing value as JSON, with the paths of repeated keys.
 
+use crate::bounds::{MAX_QUOTED_BYTES, MAX_REPORTED, truncated};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 use std::fmt;
@@ -12,18 +13,23 @@ enum Path<'a> {
     Item(&'a Path<'a>, usize),
 }
 
-impl fmt::Display for Path<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Root => Ok(()),
-            Self::Field(Self::Root, name) => f.write_str(name),
-            Self::Field(holder, name) => write!(f, "{holder}.{name}"),
-            Self::Item(holder, index) => write!(f, "{holder}[{index}]"),
+impl Path<'_> {
+    /// Stops adding steps once the text is too long to be read.
+    fn text(&self) -> String {
+        let (mut text, step) = match self {
+            Self::Root => return String::new(),
+            Self::Field(Self::Root, name) => return truncated(name).to_owned(),
+            Self::Field(holder, name) => (holder.text(), format!(".{}", truncated(name))),
+            Self::Item(holder, index) => (holder.text(), format!("[{index}]")),
+        };
+        if text.len() < MAX_QUOTED_BYTES {
+            text.push_str(&step);
         }
+        text
     }
 }
 
-/// Reads a value; the paths of repeated keys go to `duplicates`.
+/// Reads a value; the paths of the first repeated keys go to `duplicates`.
 pub struct Any<'a> {
     duplicates: &'a mut Vec<String>,
     path: Path<'a>,
@@ -103,8 +109,8 @@ impl<'de> Visitor<'de> for Any<'_> {
         while let Some(key) = map.next_key_seed(Key)? {
             let before = duplicates.len();
             let value = map.next_value_seed(Any { duplicates: &mut *duplicates, path: Path::Field(&path, &key) })?;
-            if out.contains_key(&key) {
-                duplicates.insert(before, Path::Field(&path, &key).to_string());
+            if duplicates.len() < MAX_REPORTED && out.contains_key(&key) {
+                duplicates.insert(before, Path::Field(&path, &key).text());
             }
             out.insert(key, value);
         }

@@ -5,7 +5,7 @@ mod scalar;
 mod text;
 mod write;
 
-pub use read::{Unreadable, read, read_leniently};
+pub use read::{AliasBudget, Unreadable, read, read_leniently};
 pub use scalar::{Scalar, resolve};
 pub use text::{odd_space, text};
 pub use write::write;

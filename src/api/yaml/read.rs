@@ -2,16 +2,43 @@
 
 use super::scalar::{Scalar, resolve};
 use super::text::{ODD_SPACE, odd_space_in};
+use crate::bounds::{MAX_REPORTED, expansion_limit, truncated};
+use crate::value::{depth_within, size_within};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use granit_parser::{Event, Options, Parser, ScalarStyle, Span, Tag};
 use serde_json::{Map, Value};
 use std::collections::HashMap;
 
-/// Most values that a document may unfold to: aliases of aliases grow without bound.
-const MOST: usize = 1_000_000;
-/// As JSON's readers.
+/// Deepest nesting of the result, with aliases expanded.
 const DEEPEST: usize = 120;
+
+/// How many more bytes, counted as JSON, may be copied for anchors and aliases. Aliases of aliases grow exponentially.
+#[derive(Debug)]
+pub struct AliasBudget {
+    limit: usize,
+    anchors: usize,
+    aliases: usize,
+}
+
+impl AliasBudget {
+    /// The budget of a stream of this many bytes.
+    pub fn for_input(bytes: usize) -> Self {
+        let limit = expansion_limit(bytes);
+        Self { limit, anchors: limit, aliases: limit }
+    }
+
+    fn exceeded(&self) -> String {
+        format!("anchors and aliases unfold to more than {} bytes", self.limit)
+    }
+}
+
+/// An anchored value, and what each alias of it costs.
+struct Anchor {
+    value: Value,
+    bytes: usize,
+    depth: usize,
+}
 
 /// Where a text stops to be YAML, and why.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -30,7 +57,7 @@ pub struct Unreadable {
 /// # Errors
 /// It is no YAML, holds a key twice or what JSON has no word for, or there are several documents.
 pub fn read(text: &str) -> Result<Value, Unreadable> {
-    let (value, mut twice) = read_leniently(text)?;
+    let (value, mut twice) = read_leniently(text, &mut AliasBudget::for_input(text.len()))?;
     if twice.is_empty() { Ok(value) } else { Err(twice.swap_remove(0)) }
 }
 
@@ -38,7 +65,7 @@ pub fn read(text: &str) -> Result<Value, Unreadable> {
 ///
 /// # Errors
 /// As [`read`], but for such keys.
-pub fn read_leniently(text: &str) -> Result<(Value, Vec<Unreadable>), Unreadable> {
+pub fn read_leniently(text: &str, budget: &mut AliasBudget) -> Result<(Value, Vec<Unreadable>), Unreadable> {
     let mut options = Options::default();
     options.emit_comments = false;
     let mut reader = Reader::default();
@@ -50,9 +77,10 @@ pub fn read_leniently(text: &str) -> Result<(Value, Vec<Unreadable>), Unreadable
             let odd = near.find_map(|(index, text)| odd_space_in(text, index + 1));
             odd.unwrap_or_else(|| Unreadable { line, column, problem: error.info() })
         })?;
-        reader.event(event).map_err(|problem| unreadable(&span, problem))?;
-        let again = reader.again.take().map(|key| unreadable(&span, format!("key {key:?} already set in map")));
-        reader.twice.extend(again);
+        reader.event(event, budget).map_err(|problem| unreadable(&span, problem))?;
+        if let Some(key) = reader.again.take().filter(|_| reader.twice.len() < MAX_REPORTED) {
+            reader.twice.push(unreadable(&span, format!("key {:?} already set in map", truncated(&key))));
+        }
     }
     Ok((reader.root.unwrap_or_default(), reader.twice))
 }
@@ -80,9 +108,7 @@ enum Key {
 #[derive(Default)]
 struct Reader {
     open: Vec<(Open, usize)>,
-    anchors: HashMap<usize, Value>,
-    /// Values so far, those of aliases included.
-    count: usize,
+    anchors: HashMap<usize, Anchor>,
     root: Option<Value>,
     documents: usize,
     /// The key whose second value has just been read.
@@ -91,7 +117,7 @@ struct Reader {
 }
 
 impl Reader {
-    fn event(&mut self, event: Event<'_>) -> Result<(), String> {
+    fn event(&mut self, event: Event<'_>, budget: &mut AliasBudget) -> Result<(), String> {
         match event {
             Event::DocumentStart(..) => {
                 self.documents += 1;
@@ -100,16 +126,18 @@ impl Reader {
                 }
             }
             Event::Alias(anchor) => {
-                let value = self.anchors.get(&anchor).cloned().ok_or("an alias within what it names")?;
-                self.count += size(&value);
+                let anchor = self.anchors.get(&anchor).ok_or("an alias within what it names")?;
+                if self.open.len() + anchor.depth > DEEPEST {
+                    return Err(too_deep());
+                }
+                budget.aliases = budget.aliases.checked_sub(anchor.bytes).ok_or_else(|| budget.exceeded())?;
+                let value = anchor.value.clone();
                 return self.put(value, None);
             }
             Event::Scalar(text, style, anchor, tag) => {
                 let plain = style == ScalarStyle::Plain;
                 let (value, scalar) = scalar(&text, plain, tag.as_deref())?;
-                if anchor > 0 {
-                    self.anchors.insert(anchor, value.clone());
-                }
+                self.remember(anchor, &value, budget)?;
                 return self.put(value, Some((scalar, text.into_owned())));
             }
             Event::SequenceStart(_, anchor, _) => self.begin(Open::List(Vec::new()), anchor)?,
@@ -129,9 +157,7 @@ impl Reader {
                         Value::Object(map)
                     }
                 };
-                if anchor > 0 {
-                    self.anchors.insert(anchor, value.clone());
-                }
+                self.remember(anchor, &value, budget)?;
                 return self.put(value, None);
             }
             _ => {}
@@ -139,9 +165,20 @@ impl Reader {
         Ok(())
     }
 
+    /// Keeps a copy of a value that has an anchor; 0 is no anchor.
+    fn remember(&mut self, anchor: usize, value: &Value, budget: &mut AliasBudget) -> Result<(), String> {
+        if anchor > 0 {
+            let bytes = size_within(value, budget.anchors).ok_or_else(|| budget.exceeded())?;
+            let depth = depth_within(value, DEEPEST).ok_or_else(too_deep)?;
+            budget.anchors -= bytes;
+            self.anchors.insert(anchor, Anchor { value: value.clone(), bytes, depth });
+        }
+        Ok(())
+    }
+
     fn begin(&mut self, open: Open, anchor: usize) -> Result<(), String> {
         if self.open.len() >= DEEPEST {
-            return Err(format!("nested deeper than {DEEPEST} levels"));
+            return Err(too_deep());
         }
         if let Some((Open::Map { key: None, .. }, _)) = self.open.last() {
             return Err("a list or an object cannot be a key".to_owned());
@@ -152,10 +189,6 @@ impl Reader {
 
     /// A value that is whole; of a scalar also what it resolved to and its text.
     fn put(&mut self, value: Value, scalar: Option<(Scalar, String)>) -> Result<(), String> {
-        self.count += 1;
-        if self.count > MOST {
-            return Err(format!("its aliases unfold to more than {MOST} values"));
-        }
         match self.open.last_mut() {
             None => self.root = Some(value),
             Some((Open::List(items), _)) => items.push(value),
@@ -174,12 +207,8 @@ impl Reader {
     }
 }
 
-fn size(value: &Value) -> usize {
-    match value {
-        Value::Array(items) => items.iter().map(size).sum::<usize>() + 1,
-        Value::Object(map) => map.values().map(size).sum::<usize>() + 1,
-        _ => 1,
-    }
+fn too_deep() -> String {
+    format!("nested deeper than {DEEPEST} levels")
 }
 
 fn as_key(value: Value, scalar: Option<(Scalar, String)>) -> Result<Key, String> {
@@ -197,7 +226,7 @@ fn merge(merged: &mut Vec<Map<String, Value>>, value: Value) -> Result<(), Strin
     match value {
         Value::Object(map) => merged.push(map),
         Value::Array(items) if items.iter().all(Value::is_object) => {
-            items.into_iter().for_each(|item| merged.extend(item.as_object().cloned()));
+            items.into_iter().try_for_each(|item| merge(merged, item))?;
         }
         _ => return Err("<<: takes an object, or a list of them".to_owned()),
     }
@@ -292,7 +321,7 @@ mod tests {
 
     #[test]
     fn of_a_key_that_stands_there_twice_the_last_one_counts() {
-        let (value, twice) = read_leniently("a: 1\nb: {c: 1, c: 2}\na: 3\n").unwrap();
+        let (value, twice) = read_leniently("a: 1\nb: {c: 1, c: 2}\na: 3\n", &mut AliasBudget::for_input(0)).unwrap();
         assert_eq!(value, json!({ "a": 3, "b": { "c": 2 } }));
         let told: Vec<String> = twice.iter().map(|key| format!("{} {}", key.line, key.problem)).collect();
         assert_eq!(told, ["2 key \"c\" already set in map", "3 key \"a\" already set in map"]);
@@ -307,5 +336,15 @@ mod tests {
         }
         assert!(read(&text).unwrap_err().problem.contains("unfold"));
         assert!(read(&"[".repeat(1000)).is_err());
+    }
+
+    #[test]
+    fn limits_apply_to_the_expanded_document() {
+        let nested = |inner: &str| format!("{}{inner}{}", "{k: ".repeat(100), "}".repeat(100));
+        let deep = format!("a: &a {}\nb: {}\n", nested("1"), nested("*a"));
+        assert!(read(&deep).unwrap_err().problem.contains("deeper than 120"));
+        let repeated = |count: usize| format!("a: &a {}\nb: [{}]\n", "x".repeat(50_000), vec!["*a"; count].join(","));
+        assert!(read(&repeated(50)).is_ok());
+        assert!(read(&repeated(100)).unwrap_err().problem.contains("unfold"));
     }
 }

@@ -9,6 +9,9 @@ use crate::cel::types::Type;
 use cel::common::ast::{CallExpr, Expr, IdedExpr, LiteralValue, operators};
 use std::sync::Arc;
 
+/// Regular expressions beyond this total weight (4 MiB of programs) are compiled when they are evaluated, against the cost budget.
+const MAX_PATTERN_WEIGHT: u64 = 256;
+
 impl<'s> Compiler<'_, 's> {
     pub(super) fn call(&mut self, id: u64, call: &CallExpr, depth: usize) -> Typed<'s> {
         if let Some(found) = self.expand(id, call, depth) {
@@ -154,8 +157,11 @@ impl<'s> Compiler<'_, 's> {
             return;
         };
         let fine = match function {
-            "matches" | "find" | "findAll" => {
+            "matches" | "find" | "findAll"
+                if self.pattern_weight < MAX_PATTERN_WEIGHT && !self.patterns.contains_key(text.inner()) =>
+            {
                 let pattern = Pattern::new(text.inner());
+                self.pattern_weight += Pattern::weight_of(&pattern);
                 let fine = pattern.is_ok();
                 self.patterns.extend(pattern.map(|pattern| (text.inner().to_owned(), Arc::new(pattern))));
                 fine

@@ -9,7 +9,7 @@ mod webhook;
 
 pub use binding::{MutatingAdmissionPolicyBinding, ValidatingAdmissionPolicyBinding};
 pub use policy::{MutatingAdmissionPolicy, ValidatingAdmissionPolicy};
-pub use webhook::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration};
+pub use webhook::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration, validate_client_config};
 
 use crate::kind::{KindInfo, Subresource};
 use crate::status::Cause;

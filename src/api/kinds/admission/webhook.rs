@@ -162,7 +162,7 @@ fn validate(hook: &admission::ValidatingWebhook, path: &str) -> Vec<Cause> {
     {
         causes.extend(selector.iter().flat_map(|selector| label_selector(selector, &at(field))));
     }
-    causes.extend(client(&hook.client_config, &at("clientConfig")));
+    causes.extend(validate_client_config(&hook.client_config, &at("clientConfig")));
     causes.extend(rules::conditions(hook.match_conditions.as_deref(), &at("matchConditions"), false));
     causes
 }
@@ -204,7 +204,8 @@ fn reviews(versions: &[String], path: &str) -> Vec<Cause> {
     causes
 }
 
-fn client(client: &admission::WebhookClientConfig, path: &str) -> Vec<Cause> {
+/// The URL or Service by which a webhook is reached.
+pub fn validate_client_config(client: &admission::WebhookClientConfig, path: &str) -> Vec<Cause> {
     match (&client.url, &client.service) {
         (Some(url), None) => self::url(url, &format!("{path}.url")),
         (None, Some(found)) => {

@@ -1,6 +1,7 @@
 //! What makes a schema structural: the type of everything is said, and said once.
 
 use super::{junctors, lists};
+use crate::bounds::truncated;
 use crate::cel::Pattern;
 use crate::custom::{Structural, default_faults, rule_faults};
 use crate::status::Cause;
@@ -75,7 +76,7 @@ fn below(schema: &Value, path: &str, pruned: bool, causes: &mut Vec<Cause>) {
     extensions(schema, path, causes);
     junctors::only_validate(schema, path, causes);
     for (name, field) in schema.map("properties").into_iter().flatten() {
-        let path = format!("{path}.properties[{name}]");
+        let path = format!("{}.properties[{}]", truncated(path), truncated(name));
         typed(field, &path, "object fields", causes);
         below(field, &path, pruned && !(name == "metadata" && schema.flag(EMBEDDED)), causes);
     }

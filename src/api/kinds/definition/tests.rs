@@ -92,3 +92,14 @@ fn a_deletion_waits_for_the_objects() {
     assert_eq!(object.list("metadata.finalizers"), [json!("customresourcecleanup.apiextensions.k8s.io")]);
     assert_eq!(object["status"]["conditions"][0]["type"], "Terminating");
 }
+
+#[test]
+fn a_conversion_webhook_needs_https_and_the_storage_version_stays_listed() {
+    let fields = |object: &Value| kind().validate(object).into_iter().map(|cause| cause.field).collect::<Vec<_>>();
+    let webhook = json!({ "conversionReviewVersions": ["v1"], "clientConfig": { "url": "http://hooks.example.com" } });
+    let plain = made(|object| object["spec"]["conversion"] = json!({ "strategy": "Webhook", "webhook": webhook }));
+    assert_eq!(fields(&plain), ["spec.conversion.webhook.clientConfig.url"]);
+    let mut unlisted = made(|_| {});
+    unlisted["status"]["storedVersions"] = json!(["v0"]);
+    assert_eq!(fields(&unlisted), ["status.storedVersions", "status.storedVersions[0]"]);
+}

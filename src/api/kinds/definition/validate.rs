@@ -4,6 +4,7 @@ use super::{is_established, schema};
 use crate::cause::{immutable, invalid_each};
 use crate::custom::{Structural, Type};
 use crate::format;
+use crate::kinds::admission;
 use crate::status::Cause;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceConversion, CustomResourceDefinition, CustomResourceDefinitionNames, CustomResourceDefinitionVersion,
@@ -46,11 +47,12 @@ pub fn definition(object: &CustomResourceDefinition) -> Vec<Cause> {
     let mut seen = HashSet::new();
     for (at, version) in spec.versions.iter().enumerate() {
         let path = format!("spec.versions[{at}]");
-        if !seen.insert(version.name.as_str()) {
-            let names: Vec<&str> = spec.versions.iter().map(|version| version.name.as_str()).collect();
-            causes.push(Cause::invalid("spec.versions", names, "must contain unique version names"));
-        }
+        seen.insert(version.name.as_str());
         causes.extend(self::version(version, &path));
+    }
+    if seen.len() < spec.versions.len() {
+        let names: Vec<&str> = spec.versions.iter().map(|version| version.name.as_str()).collect();
+        causes.push(Cause::invalid("spec.versions", names, "must contain unique version names"));
     }
     if spec.versions.iter().filter(|version| version.storage).count() != 1 {
         let names: Vec<&str> = spec.versions.iter().map(|version| version.name.as_str()).collect();
@@ -59,6 +61,15 @@ pub fn definition(object: &CustomResourceDefinition) -> Vec<Cause> {
     causes.extend(names(&spec.names));
     causes.extend(spec.conversion.as_ref().map(conversion).unwrap_or_default());
     let stored = object.status.iter().flat_map(|status| status.stored_versions.iter().flatten());
+    // Without it the version could be removed while objects are stored in it.
+    if let Some(storage) = spec.versions.iter().find(|version| version.storage)
+        && stored.clone().next().is_some()
+        && !stored.clone().any(|name| *name == storage.name)
+    {
+        let (listed, why) =
+            (stored.clone().cloned().collect::<Vec<_>>(), format!("must have the storage version {}", storage.name));
+        causes.push(Cause::invalid("status.storedVersions", listed, why));
+    }
     for (at, version) in stored.enumerate().filter(|(_, version)| !seen.contains(version.as_str())) {
         let why = format!(
             "missing from spec.versions; {version} was previously a storage version, and must remain in spec.versions until a storage migration ensures no data remains persisted in {version} and removes {version} from status.storedVersions"
@@ -219,11 +230,9 @@ fn conversion(conversion: &CustomResourceConversion) -> Vec<Cause> {
                     "required when strategy is set to Webhook",
                 )];
             };
-            let mut causes = Vec::new();
-            if client.url.is_some() == client.service.is_some() {
-                let why = "exactly one of url or service is required";
-                causes.push(Cause::required("spec.conversion.webhook.clientConfig", why));
-            }
+            // Both groups define the same type.
+            let client = serde_json::from_value(json!(client)).unwrap_or_default();
+            let mut causes = admission::validate_client_config(&client, "spec.conversion.webhook.clientConfig");
             if webhook.is_some_and(|webhook| !webhook.conversion_review_versions.iter().any(|version| version == "v1"))
             {
                 let why = "must include at least one of v1";

@@ -1,16 +1,11 @@
 //! What the pods of one template have in common, as far as it decides on whether they are right.
 
-use super::DELETION_COST;
-use crate::fencing;
 use crate::kind::Deciding;
 use crate::value::At;
 use serde_json::Value;
 
-/// Annotations whose values are looked at.
-const ANNOTATIONS: [&str; 2] = [DELETION_COST, fencing::ANNOTATION];
-
 /// All that [`super::Pod`]'s rules and its type look at. Names and times are each pod's own: to be right here, they need only be
-/// texts.
+/// texts. All annotations count, so that a new rule for one cannot be skipped.
 pub(super) fn deciding(pod: &Value) -> Option<Deciding<'_>> {
     // Those of a pod that exists depend on how often it was changed.
     if pod.has("spec.ephemeralContainers") {
@@ -31,9 +26,6 @@ pub(super) fn deciding(pod: &Value) -> Option<Deciding<'_>> {
                 "creationTimestamp" if value.as_str().is_some_and(|time| time.parse::<jiff::Timestamp>().is_ok()) => {}
                 "generation" if value.is_i64() => {}
                 "labels" if texts(value) => {}
-                "annotations" if texts(value) => {
-                    deciding.extend(ANNOTATIONS.iter().filter_map(|name| Some((*name, value.get(*name)?))));
-                }
                 other => deciding.push((other, value)),
             }
         }
@@ -43,21 +35,25 @@ pub(super) fn deciding(pod: &Value) -> Option<Deciding<'_>> {
 
 /// A change of a pod leaves everything as it is that only some changes may touch.
 pub(super) fn keeps_all(pod: &Value, old: &Value) -> bool {
-    let chosen = |pod: &Value| crate::meta::annotation(pod, fencing::ANNOTATION).map(str::to_owned);
-    pod.at("spec") == old.at("spec") && chosen(pod) == chosen(old)
+    ["spec", "metadata.annotations"].iter().all(|path| pod.at(path) == old.at(path))
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use super::super::{DELETION_COST, Pod};
     use super::*;
-    use crate::registry;
+    use crate::kind::{Kind as _, Subresource, typed};
+    use crate::{fencing, registry};
+    use proptest::prelude::*;
+    use proptest::sample::select;
+    use proptest::test_runner::RngSeed;
     use serde_json::json;
 
     fn pod(name: &str, image: &str, cost: &str) -> Value {
         let mut pod = json!({
             "apiVersion": "v1", "kind": "Pod",
-            "metadata": { "name": name, "namespace": "default", "labels": { "of": name }, "annotations": { "of": name } },
+            "metadata": { "name": name, "namespace": "default", "labels": { "of": name } },
             "spec": { "containers": [{ "name": "c", "image": image }] },
         });
         pod["metadata"]["annotations"][DELETION_COST] = cost.into();
@@ -84,11 +80,71 @@ mod tests {
     }
 
     #[test]
-    fn only_a_change_of_metadata_keeps_all() {
-        assert!(keeps_all(&pod("a", "i", "1"), &pod("a", "i", "2")));
-        assert!(!keeps_all(&pod("a", "i", "1"), &pod("a", "j", "1")));
-        let mut other = pod("a", "i", "1");
-        other["metadata"]["annotations"][fencing::ANNOTATION] = "x".into();
-        assert!(!keeps_all(&other, &pod("a", "i", "1")));
+    fn a_change_of_labels_takes_the_shortcut() {
+        let mut relabelled = pod("a", "i", "1");
+        relabelled["metadata"]["labels"]["of"] = "b".into();
+        assert!(keeps_all(&relabelled, &pod("a", "i", "1")));
+        assert_eq!(deciding(&relabelled), deciding(&pod("b", "i", "1")));
+    }
+
+    #[test]
+    fn annotations_that_nodes_act_on_cannot_be_added_later() {
+        let (kind, old) = (registry::by_resource("", "v1", "pods").unwrap(), pod("a", "i", "1"));
+        for (name, value) in [(APP_ARMOR, "unconfined"), (MIRROR, "x"), (fencing::ANNOTATION, fencing::KUBERNETES)] {
+            for part in [None, Some(Subresource::Status)] {
+                let mut old = old.clone();
+                kind.default(&mut old);
+                let mut new = old.clone();
+                new["metadata"]["annotations"][name] = value.into();
+                let causes = kind.validate_update(&new, &old, part);
+                assert_eq!(causes.len(), 1, "{name} {part:?}");
+                assert_eq!(causes[0].field, format!("metadata.annotations[{name}]"));
+            }
+        }
+    }
+
+    const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/c";
+    const MIRROR: &str = "kubernetes.io/config.mirror";
+    const NAMES: &[&str] = &["c", "kube-api-access-aaaaa", "kube-api-access-bbbbb"];
+
+    /// Pods from few enough choices that they meet in the cache.
+    fn any_pod() -> impl Strategy<Value = Value> {
+        const OF_TOKEN: &str = "container.apparmor.security.beta.kubernetes.io/kube-api-access-aaaaa";
+        let annotation = select(&["other", APP_ARMOR, OF_TOKEN, MIRROR, DELETION_COST, fencing::ANNOTATION][..]);
+        let value = select(&["1", "unconfined", fencing::FREEZE][..]);
+        (select(NAMES), select(NAMES), select(NAMES), annotation, value).prop_map(
+            |(container, volume, mount, name, value)| {
+                let mut pod = pod("p", "i", "1");
+                pod["metadata"]["annotations"][name] = value.into();
+                pod["spec"]["volumes"] = json!([{ "name": volume }]);
+                pod["spec"]["containers"][0]["name"] = container.into();
+                pod["spec"]["containers"][0]["volumeMounts"] = json!([{ "name": mount, "mountPath": "/m" }]);
+                Pod::default(&mut pod);
+                pod
+            },
+        )
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn shortcuts_agree_with_full_validation(old in any_pod(), other in any_pod(), same_spec: bool, same_metadata: bool) {
+            let kind = registry::by_resource("", "v1", "pods").unwrap();
+            let mut new = other;
+            for (part, _) in [("spec", same_spec), ("metadata", same_metadata)].into_iter().filter(|(_, same)| *same) {
+                new[part] = old[part].clone();
+            }
+            let (typed_new, typed_old) = (typed(&new).unwrap(), typed(&old).unwrap());
+            // The third time comes from the cache.
+            for _ in 0..3 {
+                prop_assert_eq!(kind.validate(&old), Pod::validate(&typed_old));
+                prop_assert_eq!(kind.warnings(&old).len(), super::super::spec_warnings(&old["spec"], "spec").len()
+                    + super::super::annotation_warnings(&old, "metadata").len());
+            }
+            prop_assert_eq!(kind.validate(&new), Pod::validate(&typed_new));
+            let full = (Pod::validate(&typed_new), Pod::validate_update(&typed_new, &typed_old, None));
+            prop_assert_eq!(kind.validate_change(&new, &old, None), full);
+        }
     }
 }

@@ -7,14 +7,15 @@ use crate::kind::Subresource;
 use crate::status::Cause;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodStatus, Toleration};
 
+const MIRROR: &str = "kubernetes.io/config.mirror";
 const MAY_CHANGE: &str = "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
 pub fn validate(new: &Pod, old: &Pod, part: Option<Subresource>) -> Vec<Cause> {
     let (Some(spec), Some(was)) = (&new.spec, &old.spec) else {
         return Vec::new();
     };
-    match part {
-        None => main(spec, was).into_iter().chain(fencing(new, old)).collect(),
+    let mut causes = match part {
+        None => main(spec, was),
         Some(Subresource::EphemeralContainers) => ephemeral(spec, was),
         Some(Subresource::Resize) => super::resize::validate(new, old),
         Some(Subresource::Status) => {
@@ -27,7 +28,9 @@ pub fn validate(new: &Pod, old: &Pod, part: Option<Subresource>) -> Vec<Cause> {
             causes
         }
         _ => Vec::new(),
-    }
+    };
+    causes.extend([ANNOTATION, MIRROR].into_iter().filter_map(|name| immutable_annotation(name, new, old)));
+    causes
 }
 
 /// Others act on the addresses and names in a status.
@@ -62,10 +65,10 @@ fn ephemeral(spec: &PodSpec, was: &PodSpec) -> Vec<Cause> {
     changed.map(|old| Cause::forbidden("spec.ephemeralContainers", why(&old.name))).collect()
 }
 
-/// A node has acted on it already.
-fn fencing(new: &Pod, old: &Pod) -> Option<Cause> {
-    let chosen = |pod: &Pod| pod.metadata.annotations.as_ref().and_then(|all| all.get(ANNOTATION)).cloned();
-    let field = format!("metadata.annotations[{ANNOTATION}]");
+/// Nodes and admission have acted on it already. A write to the status can change annotations, too.
+fn immutable_annotation(name: &str, new: &Pod, old: &Pod) -> Option<Cause> {
+    let chosen = |pod: &Pod| pod.metadata.annotations.as_ref().and_then(|all| all.get(name)).cloned();
+    let field = format!("metadata.annotations[{name}]");
     (chosen(new) != chosen(old)).then(|| Cause::forbidden(field, "it is chosen when the pod is created"))
 }
 
