@@ -38,7 +38,7 @@ pub struct ApiConfig {
     pub in_flight: usize,
     /// Requests of strangers that take time, served at once; more get 429.
     pub strangers: usize,
-    /// Connections held at once, watches and streams included; more are closed before their handshake.
+    /// Connections held at once, watches and streams included; beyond that, those without a client certificate give way.
     pub connections: usize,
 }
 

@@ -11,6 +11,8 @@ mod audit;
 pub mod auth;
 mod backup;
 mod bootstrap;
+#[cfg(test)]
+mod cache_tests;
 mod cbor;
 mod config;
 mod fairness;

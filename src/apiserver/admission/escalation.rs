@@ -64,7 +64,8 @@ impl Admission for Escalation {
                 review.access.authorize(review.known.view, review.user, &route)?;
             }
         }
-        let missing = uncovered(&wanted, &self.0.rules(review.known.view, review.user, namespace));
+        let missing = uncovered(&wanted, &self.0.rules(review.known.view, review.user, namespace))
+            .map_err(|error| Status::forbidden(GROUP, info.plural, name, &error.to_string()))?;
         if missing.is_empty() {
             return Ok(());
         }

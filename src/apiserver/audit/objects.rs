@@ -3,6 +3,7 @@
 use crate::{cbor, protobuf};
 use flate2::read::GzDecoder;
 use raftsman_api::value::{At, list_mut, remove};
+use raftsman_api::yaml;
 use serde_json::Value;
 use std::io::Read as _;
 
@@ -25,8 +26,11 @@ pub(super) fn read(body: &[u8], content_type: &str, packed: bool) -> Option<Valu
     if kind.ends_with("cbor") {
         return cbor::decode(body).ok();
     }
-    let value: Value =
-        if kind.ends_with("yaml") { serde_yaml::from_slice(body).ok()? } else { serde_json::from_slice(body).ok()? };
+    let value: Value = if kind.ends_with("yaml") {
+        yaml::read(str::from_utf8(body).ok()?).ok()?
+    } else {
+        serde_json::from_slice(body).ok()?
+    };
     Some(value).filter(|value| !value.is_null())
 }
 

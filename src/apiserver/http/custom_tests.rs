@@ -213,11 +213,15 @@ async fn events_are_the_same_in_both_groups() {
     let series = json!({ "series": { "count": 2, "lastObservedTime": "2026-01-01T00:00:00.000000Z" } });
     let patched = c.send("PATCH", &format!("{new}/e"), &[merge], series.to_string()).await;
     assert_eq!(patched.code, 200, "{}", patched.json());
-    assert_eq!(c.get("/api/v1/namespaces/default/events/e").await["series"]["count"], 2);
+    let core = c.get("/api/v1/namespaces/default/events/e").await;
+    assert_eq!(core["series"]["count"], 2);
+    for (event, key) in [(&core, "lastTimestamp"), (&core, "eventTime"), (&patched.json(), "deprecatedLastTimestamp")] {
+        assert_eq!(event.get(key), Some(&Value::Null), "{key}");
+    }
 }
 
-/// Turns `spec.percent` of v1 into `spec.share` of v2, and back.
-struct Converter;
+/// Turns `spec.percent` of v1 into `spec.share` of v2, and back; then its function changes the response.
+struct Converter(fn(&mut Value));
 
 #[async_trait::async_trait]
 impl crate::outside::Outside for Converter {
@@ -232,16 +236,21 @@ impl crate::outside::Outside for Converter {
             object
         });
         let objects: Vec<Value> = objects.collect();
-        Ok(
-            json!({ "response": { "uid": request["uid"], "convertedObjects": objects, "result": { "status": "Success" } } }),
-        )
+        let mut response =
+            json!({ "uid": request["uid"], "convertedObjects": objects, "result": { "status": "Success" } });
+        self.0(&mut response);
+        Ok(json!({ "response": response }))
     }
 }
 
 /// A client of a server whose kind has a version v2 that a webhook converts.
 async fn converting() -> Client {
+    converting_with(Converter(|_| {})).await
+}
+
+async fn converting_with(converter: Converter) -> Client {
     let store = std::sync::Arc::new(raftsman_store::memory::MemoryStore::default());
-    let api = crate::write::Api::asking(store.clone(), crate::ApiConfig::default(), std::sync::Arc::new(Converter));
+    let api = crate::write::Api::asking(store.clone(), crate::ApiConfig::default(), std::sync::Arc::new(converter));
     let c = super::client::client_over(api, store).await;
     let version = |name: &str, field: &str, storage: bool| {
         let spec = json!({ "type": "object", "properties": { field: { "type": "integer" } } });
@@ -304,4 +313,76 @@ async fn fields_of_a_converted_version_select_objects() {
     assert_eq!(c.send("DELETE", &format!("{second}?fieldSelector=spec.share%3D5"), &[], "").await.code, 200);
     assert_eq!(names(&c.get(&second).await), ["a"]);
     all.expect("DELETED", "b").await;
+}
+
+#[tokio::test]
+async fn a_conversion_response_must_be_about_the_objects_that_were_sent() {
+    let cases = [
+        (Converter(|response| response["uid"] = "other".into()), "expected response.uid"),
+        (Converter(|response| response["convertedObjects"].as_array_mut().unwrap().reverse()), "same metadata.name"),
+        (Converter(|response| response["convertedObjects"][0]["metadata"]["uid"] = "u".into()), "same metadata.uid"),
+        (Converter(|response| response["convertedObjects"][0]["kind"] = "Other".into()), "same kind"),
+        (
+            Converter(|response| response["convertedObjects"].as_array_mut().unwrap().push(json!({}))),
+            "returned 3 objects",
+        ),
+        (
+            Converter(|response| response["convertedObjects"][0]["metadata"]["labels"] = json!({ "a": 1 })),
+            "map of strings",
+        ),
+        (
+            Converter(|response| response["convertedObjects"][0]["metadata"]["labels"] = json!({ "a b": "" })),
+            "Invalid value",
+        ),
+    ];
+    for (converter, why) in cases {
+        let c = converting_with(converter).await;
+        for name in ["a", "b"] {
+            assert_eq!(c.send("POST", SLAS, &[JSON], sla(name, 1.0)).await.code, 201);
+        }
+        let listed = c.send("GET", &SLAS.replace("v1", "v2"), &[], "").await;
+        assert!(listed.code == 500 && listed.json()["message"].as_str().unwrap().contains(why), "{}", listed.json());
+    }
+}
+
+#[tokio::test]
+async fn a_scale_needs_replicas_and_no_resource_version_and_a_list_has_the_list_kind() {
+    let (c, mut definition) = (client().await, definition());
+    definition["spec"]["names"]["listKind"] = "ApiSlas".into();
+    let spec = &mut definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
+    spec["properties"]["replicas"] = json!({ "type": "integer" });
+    serve(&c, definition).await;
+    assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
+    let (scale, merge) = (format!("{SLAS}/a/scale"), ("content-type", "application/merge-patch+json"));
+    assert_eq!(c.send("PATCH", &scale, &[merge], "{}").await.code, 400);
+    assert_eq!(c.send("PUT", &scale, &[JSON], r#"{"spec":{"replicas":2}}"#).await.code, 200);
+    let list = c.get(SLAS).await;
+    assert_eq!((&list["kind"], &list["items"][0]["spec"]["replicas"]), (&json!("ApiSlas"), &json!(2)));
+}
+
+#[tokio::test]
+async fn a_field_that_became_selectable_selects_older_objects_too() {
+    let c = served().await;
+    assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
+    let patch = json!([{ "op": "add", "path": "/spec/versions/0/selectableFields", "value": [{ "jsonPath": ".spec.replicas" }] }]);
+    let (path, json_patch) =
+        (format!("{DEFINITIONS}/apislas.example.com"), ("content-type", "application/json-patch+json"));
+    assert_eq!(c.send("PATCH", &path, &[json_patch], patch.to_string()).await.code, 200);
+    assert_eq!(c.send("DELETE", &format!("{SLAS}?fieldSelector=spec.replicas%21%3D1"), &[], "").await.code, 200);
+    assert_eq!(names(&c.get(&format!("{SLAS}?fieldSelector=spec.replicas%3D1")).await), ["a"]);
+}
+
+#[tokio::test]
+async fn malformed_delete_options_delete_nothing() {
+    let c = served().await;
+    assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
+    for (options, code) in [
+        (r#"{"dryRun":["all"]}"#, 422),
+        (r#"{"preconditions":{"resourceVersion":1}}"#, 400),
+        (r#"["dryRun"]"#, 400),
+        (r#"{"dryRun":["All"]}"#, 200),
+    ] {
+        assert_eq!(c.send("DELETE", &format!("{SLAS}/a"), &[JSON], options).await.code, code, "{options}");
+    }
+    assert_eq!(names(&c.get(SLAS).await), ["a"]);
 }

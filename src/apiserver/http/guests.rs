@@ -18,7 +18,7 @@ pub(super) struct Guest {
 }
 
 /// Whoever has one IPv6 address has the 64 bits behind its network, too.
-fn place(address: IpAddr) -> IpAddr {
+pub(super) fn place(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
         address => address,

@@ -26,6 +26,7 @@ mod path;
 mod render;
 mod resources;
 mod server;
+mod slots;
 mod store_status;
 mod table;
 mod tls;

@@ -144,7 +144,7 @@ pub(crate) async fn list(target: &Target, listing: Listing, form: Form, now: Str
     }
     let (kind, api_version) = match form.format.shape {
         Shape::Metadata => ("PartialObjectMetadataList".to_owned(), form.format.meta().to_owned()),
-        _ => (format!("{}List", info.kind), info.api_version()),
+        _ => (target.kind.list_kind(), info.api_version()),
     };
     if form.format.encoding == Encoding::Protobuf {
         let item = match form.format.shape {

@@ -7,6 +7,7 @@ use super::front::{Front, Who, itself};
 use super::guests::Guests;
 use super::metrics::Metrics;
 use super::operations::{self, Operations};
+use super::slots::{Slot, Slots};
 use super::tls::{TlsPems, configure};
 use crate::auth::{ClientCertificates, Unknown};
 use crate::backup::BackupSource;
@@ -30,7 +31,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_rustls::TlsAcceptor;
@@ -81,8 +81,7 @@ pub struct Server {
     front: Arc<Front>,
     acceptor: TlsAcceptor,
     clients: Arc<ClientCertificates>,
-    /// One place for each connection.
-    places: Arc<Semaphore>,
+    slots: Arc<Slots>,
     guests: Arc<Guests>,
     awaited: TaskTracker,
     connected: Clients,
@@ -104,7 +103,7 @@ impl Server {
     ) -> Result<Self, ServerError> {
         let (config, clients) = configure(tls).map_err(ServerError::Tls)?;
         let address = address.into();
-        let places = Arc::new(Semaphore::new(api.config().connections));
+        let slots = Slots::new(api.config().connections);
         let guests = Guests::new(api.config().connections.div_ceil(2));
         let fairness = Fairness::new(api.config().in_flight);
         let front = Front {
@@ -125,7 +124,7 @@ impl Server {
             front: Arc::new(front),
             acceptor: TlsAcceptor::from(config),
             clients,
-            places,
+            slots,
             guests,
             awaited: TaskTracker::new(),
             connected: Clients::default(),
@@ -184,19 +183,25 @@ impl Server {
 
     fn connected(&self, stream: TcpStream, peer: SocketAddr, connections: &mut JoinSet<()>) {
         // Before the handshake, which is what costs.
-        let Ok(place) = self.places.clone().try_acquire_owned() else {
+        let Some(slot) = self.slots.acquire(peer.ip()) else {
             tracing::debug!(%peer, "refused: there are as many connections as may be");
             return;
         };
+        let evicted = slot.evicted();
         let connection = Connection {
             front: self.front.clone(),
             acceptor: self.acceptor.clone(),
             clients: self.clients.clone(),
             guests: self.guests.clone(),
-            _place: place,
+            slot,
             _connected: self.connected.connected(peer),
         };
-        connections.spawn(connection.serve(stream, peer, self.awaited.token()));
+        let serving = connection.serve(stream, peer, self.awaited.token());
+        connections.spawn(async move {
+            if evicted.run_until_cancelled(serving).await.is_none() {
+                tracing::debug!(%peer, "connection limit reached; closed a connection without a client certificate");
+            }
+        });
     }
 }
 
@@ -212,7 +217,7 @@ struct Connection {
     acceptor: TlsAcceptor,
     clients: Arc<ClientCertificates>,
     guests: Arc<Guests>,
-    _place: OwnedSemaphorePermit,
+    slot: Slot,
     _connected: Connected,
 }
 
@@ -233,6 +238,9 @@ impl Connection {
             Some(chain) => self.clients.verify(chain).map_err(Unknown::Refused),
             None => Err(Unknown::Nameless),
         };
+        if who.is_ok() {
+            self.slot.protect();
+        }
         let guest = if who.is_err() { self.guests.admit(peer.ip()) } else { None };
         let crowded = who.is_err() && guest.is_none();
         let front = self.front.clone();

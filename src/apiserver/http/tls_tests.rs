@@ -54,6 +54,18 @@ async fn connections_beyond_the_most_are_refused_before_their_handshake() {
 }
 
 #[tokio::test]
+async fn connections_without_certificates_cannot_take_every_slot() {
+    let server = running_with(ApiConfig { connections: 4, ..ApiConfig::default() }).await;
+    let mut held = Vec::new();
+    for host in [2, 2, 3, 3] {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, host], 0).into()).unwrap();
+        held.push(socket.connect(server.address).await.unwrap());
+    }
+    assert_eq!(server.get(server.admin(), b"h2", "/api/v1/namespaces").await.0, 200);
+}
+
+#[tokio::test]
 async fn the_end_is_clean_while_watches_run() {
     let server = running().await;
     let io = TokioIo::new(server.connect(server.admin(), b"http/1.1").await);

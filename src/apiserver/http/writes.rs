@@ -179,6 +179,9 @@ fn delete_options(asked: &Asked, body: &[u8]) -> Result<DeleteOptions, Status> {
 
 /// A deletion's options as a `DeleteOptions` and a query say them; the query wins where both speak.
 pub(super) fn options_of(params: &Params, json: &Value) -> Result<DeleteOptions, Status> {
+    if !json.is_object() && !json.is_null() {
+        return Err(Status::bad_request("the body must be DeleteOptions as a JSON object"));
+    }
     if !matches!(json.text("kind"), "" | "DeleteOptions") {
         return Err(Status::bad_request(format!("the body must be DeleteOptions, not a {}", json.text("kind"))));
     }
@@ -186,6 +189,8 @@ pub(super) fn options_of(params: &Params, json: &Value) -> Result<DeleteOptions,
     for (field, fits, expected) in [
         ("gracePeriodSeconds", at("gracePeriodSeconds").is_i64(), "an integer"),
         ("preconditions", at("preconditions").is_object(), "an object"),
+        ("preconditions.uid", at("preconditions.uid").is_string(), "a string"),
+        ("preconditions.resourceVersion", at("preconditions.resourceVersion").is_string(), "a string"),
         ("orphanDependents", at("orphanDependents").is_boolean(), "a boolean"),
         ("propagationPolicy", at("propagationPolicy").is_string(), "a string"),
         ("dryRun", at("dryRun").is_array(), "a list"),
@@ -202,7 +207,11 @@ pub(super) fn options_of(params: &Params, json: &Value) -> Result<DeleteOptions,
         Some(policy) => Some(policy),
         None => propagation(json.text("propagationPolicy"), json.at("orphanDependents").as_bool()).map_err(invalid)?,
     };
-    let dry = json.list("dryRun").iter().any(|value| value.as_str() == Some("All"));
+    // A misspelled dry run must not delete.
+    if let Some(other) = json.list("dryRun").iter().find(|value| value.as_str() != Some("All")) {
+        return Err(invalid(Cause::unsupported("dryRun", other.clone(), &["All"])));
+    }
+    let dry = !json.list("dryRun").is_empty();
     Ok(DeleteOptions {
         dry_run: params.dry_run().map_err(invalid)? || dry,
         grace,

@@ -7,6 +7,7 @@ use super::wire::{self, Wire};
 use super::{Fault, ProtobufError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use raftsman_api::bounds::truncated;
 use raftsman_api::schema::{Field, Fields, Shape};
 use raftsman_api::time;
 use serde_json::{Map, Value};
@@ -132,7 +133,7 @@ impl Reader {
             match (number, wire) {
                 (1, wire) => key = this.text(wire)?,
                 (2, wire) => {
-                    let step = |path: &mut String| path.extend(["[", &key, "]"]);
+                    let step = |path: &mut String| path.extend(["[", truncated(&key), "]"]);
                     value = Some(this.within(step, |this| this.value_or(shape, or, wire))?);
                 }
                 _ => {}

@@ -1,6 +1,6 @@
-//! Label and field selectors over what is extracted from objects: nothing is decoded to select it.
+//! Label and field selectors over what is extracted from objects. Only fields of custom resources need decoding.
 
-use raftsman_api::kind::Strategy;
+use raftsman_api::kind::{Schema, Strategy};
 use raftsman_api::selector::{FieldSelector, Selector};
 use raftsman_api::status::Status;
 use raftsman_state::Object;
@@ -10,15 +10,16 @@ use raftsman_state::Object;
 pub(crate) struct Filter {
     labels: Selector,
     fields: FieldSelector,
-    /// Fields that are not extracted from what is stored, for another version has them.
+    /// Fields that are not extracted from what is stored, for another version or a CRD has them.
     converted: FieldSelector,
 }
 
-/// Whether a field can be compared without converting objects.
+/// Whether a field can be compared by what was extracted when the object was written. Not for custom resources: their CRD may have
+/// made the field selectable, or given it a default, since then.
 fn is_stored(kind: &dyn Strategy, field: &str) -> bool {
-    let Some(stored) = kind.stored_as() else { return true };
-    let extracted = || kind.converter().is_none() && stored.selectable_fields().contains(&kind.stored_field(field));
-    matches!(field, "metadata.name" | "metadata.namespace") || extracted()
+    let extracted = |stored: &dyn Strategy| stored.selectable_fields().contains(&kind.stored_field(field));
+    matches!(field, "metadata.name" | "metadata.namespace")
+        || matches!(kind.schema(), Schema::BuiltIn(_)) && kind.stored_as().is_none_or(extracted)
 }
 
 impl Filter {
@@ -46,7 +47,8 @@ impl Filter {
         if !self.compares_converted() {
             return true;
         }
-        let Ok(json) = serde_json::from_slice(&object.json) else { return false };
+        let json = kind.shown(&object.json, object.revision).or_else(|| serde_json::from_slice(&object.json).ok());
+        let Some(json) = json else { return false };
         let fields = kind.fields(&json);
         self.converted.matches(|field| {
             let (_, value) = fields.iter().find(|(name, _)| *name == field)?;

@@ -5,7 +5,7 @@ use super::create::addressed;
 use super::decode::{decode, named};
 use super::known::Known;
 use super::managers::{self, Ownership};
-use super::{Api, Caller, Target, WriteOptions};
+use super::{Api, Caller, Target, WriteOptions, scale};
 use raftsman_api::kind::Subresource;
 use raftsman_api::status::Status;
 use raftsman_api::value::At;
@@ -26,13 +26,9 @@ impl Api {
         config: &Value,
         options: &WriteOptions,
     ) -> Result<(Arc<Object>, bool), Status> {
-        if target.part == Some(Subresource::Scale) {
-            return Err(Status::new(
-                415,
-                "UnsupportedMediaType",
-                "a scale takes no apply patch here: apply spec.replicas to the object itself, or use a merge patch",
-            ));
-        }
+        let is_scale = target.part == Some(Subresource::Scale);
+        let translated = is_scale.then(|| scale::configuration(target, config, options)).transpose()?;
+        let config = translated.as_ref().unwrap_or(config);
         let manager = managers::applier(target, config, options)?;
         let uid = uuid::Uuid::new_v4().to_string();
         let mut created = false;

@@ -7,8 +7,9 @@ use crate::outside::{Halt, Question, Whom};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_api::kind::Strategy;
-use raftsman_api::status::Status;
-use raftsman_api::value::{At, copy};
+use raftsman_api::metadata;
+use raftsman_api::status::{Cause, Status};
+use raftsman_api::value::{At, copy, set};
 use raftsman_state::{Body, Object};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -33,11 +34,12 @@ fn question(kind: &dyn Strategy, objects: &[&Value], version: &str, request: &st
     Some(Question { whom: Whom::read(client), authorities, body: review, patience: PATIENCE })
 }
 
-/// The objects with those that were converted in their places.
+/// The objects with those that were converted in their places. `request` is the uid that the webhook was sent.
 fn answered(
     kind: &dyn Strategy,
     objects: Vec<Value>,
     version: &str,
+    request: &str,
     answer: &Result<Value, String>,
 ) -> Result<Vec<Value>, Status> {
     let info = kind.info();
@@ -47,27 +49,54 @@ fn answered(
         Status::internal(message)
     };
     let response = answer.as_ref().map_err(|why| failed(why))?.at("response");
-    if response.text("result.status") != "Success" {
-        return Err(failed(response.text("result.message")));
+    if response.text("uid") != request {
+        return Err(failed(&format!("expected response.uid={request:?}, got {:?}", response.text("uid"))));
+    }
+    match (response.text("result.status"), response.text("result.message")) {
+        ("Success", _) => {}
+        (status, "") => return Err(failed(&format!("response.result.status was {status:?}, not \"Success\""))),
+        (_, message) => return Err(failed(message)),
     }
     let mut converted = response.list("convertedObjects").iter();
+    let sent = objects.iter().filter(|object| object.text("apiVersion") != version).count();
+    if converted.len() != sent {
+        return Err(failed(&format!("returned {} objects, expected {sent}", converted.len())));
+    }
     let one = |object: Value| {
         if object.text("apiVersion") == version {
             return Ok(object);
         }
-        let mut new = converted.next().cloned().ok_or_else(|| failed("too few objects were answered"))?;
-        if new.text("apiVersion") != version {
-            return Err(failed(&format!("an object was answered as {}", new.text("apiVersion"))));
-        }
-        // Of metadata a conversion may change labels and annotations alone.
-        let (labels, annotations) = (new.at("metadata.labels").clone(), new.at("metadata.annotations").clone());
-        copy(&mut new, &object, "metadata");
-        for (field, value) in [("labels", labels), ("annotations", annotations)] {
-            raftsman_api::value::set(&mut new, &format!("metadata.{field}"), value);
-        }
-        Ok(new)
+        let new = converted.next().cloned().unwrap_or_default();
+        checked(&object, new, version).map_err(|why| failed(&format!("returned an invalid object: {why}")))
     };
     objects.into_iter().map(one).collect()
+}
+
+/// A converted object, if it is still the same object. Of its metadata, a conversion may change labels and annotations alone.
+fn checked(original: &Value, mut converted: Value, version: &str) -> Result<Value, String> {
+    if converted.text("apiVersion") != version {
+        return Err(format!("expected apiVersion {version:?}, got {:?}", converted.text("apiVersion")));
+    }
+    for path in ["kind", "metadata.name", "metadata.namespace", "metadata.uid"] {
+        if converted.text(path) != original.text(path) {
+            return Err(format!("must have the same {path}: {:?} != {:?}", original.text(path), converted.text(path)));
+        }
+    }
+    type Validate = fn(&Value, &str) -> Vec<Cause>;
+    let maps: [(&str, Validate); 2] =
+        [("metadata.labels", metadata::labels), ("metadata.annotations", metadata::annotations)];
+    let returned = maps.map(|(path, validate)| (path, validate, converted.at(path).clone()));
+    copy(&mut converted, original, "metadata");
+    for (path, validate, map) in returned.into_iter().filter(|(path, _, map)| map != original.at(path)) {
+        if !map.is_null() && !map.as_object().is_some_and(|map| map.values().all(Value::is_string)) {
+            return Err(format!("{path} must be a map of strings"));
+        }
+        if let Some(cause) = validate(&map, path).first() {
+            return Err(format!("{path}: {}", cause.message));
+        }
+        set(&mut converted, path, map);
+    }
+    Ok(converted)
 }
 
 /// An object in a version of its kind.
@@ -77,7 +106,7 @@ fn answered(
 pub(super) fn converted(known: &Known<'_>, kind: &dyn Strategy, object: Value, version: &str) -> Result<Value, Halt> {
     let Some(question) = question(kind, &[&object], version, known.request) else { return Ok(object) };
     let answer = known.ask(question)?;
-    let mut all = answered(kind, vec![object], version, answer)?;
+    let mut all = answered(kind, vec![object], version, known.request, answer)?;
     Ok(all.pop().unwrap_or_default())
 }
 
@@ -123,11 +152,12 @@ impl Api {
         let read = |object: &Arc<Object>| serde_json::from_slice::<Value>(&object.json).unwrap_or_default();
         let (values, version) = (objects.iter().map(read).collect::<Vec<Value>>(), kind.info().api_version());
         let all: Vec<&Value> = values.iter().collect();
-        let Some(question) = question(kind, &all, &version, &uuid::Uuid::new_v4().to_string()) else {
+        let request = uuid::Uuid::new_v4().to_string();
+        let Some(question) = question(kind, &all, &version, &request) else {
             return Ok(objects);
         };
         let answer = self.outside.ask(&question).await;
-        let converted = answered(kind, values, &version, &answer)?;
+        let converted = answered(kind, values, &version, &request, &answer)?;
         let with = |(object, json): (&Arc<Object>, Value)| {
             Arc::new(Object::new(
                 object.key.clone(),

@@ -11,6 +11,8 @@ use super::{Api, Caller, Target, WriteOptions};
 use crate::admission::{Asking, Operation};
 use crate::outside::Halt;
 use crate::unique;
+use raftsman_api::custom::DEFINITIONS;
+use raftsman_api::kind::Schema;
 use raftsman_api::status::Status;
 use raftsman_api::value::{At, remove, set};
 use raftsman_api::{metadata, names};
@@ -104,9 +106,10 @@ impl Api {
         effects.extend(self.validate(known, asking, Operation::Create, &target, &mut object, None)?);
         target.kind.warnings(&object).into_iter().for_each(|warning| options.warnings.add(warning));
         let object = for_store(known, &target, object)?;
-        let draft = draft(&target, &object)?;
+        let draft = draft(&target, object)?;
         let mut compares = vec![Compare::Absent(draft.key.clone())];
         compares.extend(namespace);
+        compares.extend(definition_compares(view, &target));
         compares.extend(effects.compares);
         let mut ops = vec![draft.put()];
         ops.extend(effects.ops);
@@ -126,6 +129,16 @@ impl Api {
             None => Err(Status::not_found("", "namespaces", &target.namespace)),
         }
     }
+}
+
+/// A custom resource must not be created after its CRD's cleanup has begun: nothing would delete it, and it would come back with the
+/// next CRD of that name.
+fn definition_compares(view: &View, target: &Target) -> Vec<Compare> {
+    let Schema::Custom(_) = target.kind.schema() else { return Vec::new() };
+    let info = target.info();
+    let key = Key::new(&Resource::from(DEFINITIONS), "", &format!("{}.{}", info.plural, info.group));
+    let uid = view.get(&key).map(|definition| definition.meta.uid.clone());
+    uid.map(|uid| vec![Compare::Uid(key.clone(), uid), Compare::NotDeleting(key)]).unwrap_or_default()
 }
 
 fn shown_name(object: &Value) -> &str {

@@ -1,6 +1,8 @@
 //! From a client's JSON to an object of the kind: wrong types refused, unknown fields as the request wishes.
 
 use super::{FieldValidation, Target, WriteOptions};
+use raftsman_api::kind::Decoded;
+use raftsman_api::schema;
 use raftsman_api::status::{Cause, Status};
 use raftsman_api::value::{At, set};
 use serde_json::{Value, json};
@@ -51,7 +53,19 @@ pub(super) fn decode_patched(
 fn read(target: &Target, json: Value, options: &WriteOptions) -> Result<Value, String> {
     // An empty list ends the account of managers. Decoding drops it, as it drops all empty lists.
     let ends_account = json.at("metadata.managedFields").as_array().is_some_and(Vec::is_empty);
-    let mut decoded = target.kind.decode(json).map_err(|causes| {
+    let mut object = accept(target.kind.decode(json), options)?;
+    if ends_account {
+        set(&mut object, "metadata.managedFields", json!([{}]));
+    }
+    Ok(object)
+}
+
+/// Applies the request's `fieldValidation` to the result of decoding.
+///
+/// # Errors
+/// The wrong types, or the unknown and duplicate fields of a strict request.
+pub(super) fn accept(decoded: Result<Decoded, Vec<Cause>>, options: &WriteOptions) -> Result<Value, String> {
+    let decoded = decoded.map_err(|causes| {
         let listed: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
         listed.join(", ")
     })?;
@@ -62,9 +76,6 @@ fn read(target: &Target, json: Value, options: &WriteOptions) -> Result<Value, S
     }
     if options.validation == FieldValidation::Warn {
         complaints.into_iter().for_each(|complaint| options.warnings.add(complaint));
-    }
-    if ends_account {
-        set(&mut decoded.object, "metadata.managedFields", json!([{}]));
     }
     Ok(decoded.object)
 }
@@ -89,10 +100,12 @@ pub(super) fn named(target: &Target, object: Value) -> Result<Value, Status> {
 /// # Errors
 /// 500: the store holds what is no JSON.
 pub(super) fn canonical(target: &Target, object: &raftsman_state::Object) -> Result<Value, Status> {
-    match target.kind.decode(shown(target, object)?) {
-        Ok(decoded) => Ok(decoded.object),
-        Err(_) => shown(target, object),
-    }
+    let mut object = match target.kind.decode(shown(target, object)?) {
+        Ok(decoded) => decoded.object,
+        Err(_) => shown(target, object)?,
+    };
+    schema::add_zero_values(target.kind.schema(), &mut object);
+    Ok(object)
 }
 
 /// The stored object as the target's kind shows it.

@@ -57,7 +57,7 @@ impl Api {
     ) -> Result<Plan, Status> {
         match deletion::judge(target, object, options, known.moment) {
             Verdict::Pending => Ok(Plan::Settled(current.clone())),
-            Verdict::Mark(marked) => self.plan_put(known, target, current, old, &marked, effects),
+            Verdict::Mark(marked) => self.plan_put(known, target, current, old, marked, effects),
             Verdict::Remove => {
                 let mut compares = vec![Compare::Revision(current.key.clone(), current.revision)];
                 compares.extend(effects.compares);

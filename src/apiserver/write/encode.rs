@@ -3,10 +3,11 @@
 use super::Target;
 use super::plan::Draft;
 use memchr::memmem::Finder;
+use raftsman_api::bounds::MAX_OBJECT_BYTES;
 use raftsman_api::kind::Strategy;
-use raftsman_api::meta;
 use raftsman_api::status::Status;
 use raftsman_api::value::{At, DEEPEST, depth_within};
+use raftsman_api::{meta, schema};
 use raftsman_state::{Body, Meta, Owner};
 use serde_json::Value;
 use std::sync::{Arc, LazyLock};
@@ -15,28 +16,32 @@ use std::sync::{Arc, LazyLock};
 const RESERVED: &str = "$serde_json::private::RawValue";
 static MISREAD: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(&format!("{{\"{RESERVED}\":")).into_owned());
 
-/// An object ready for the store, under the target's key.
+/// An object ready for the store, under the target's key. Stored bytes are served as they are, so they get the keys that
+/// kube-apiserver always writes.
 ///
 /// # Errors
-/// 422 if it could not be read again, 500 if it cannot be written as JSON.
-pub(super) fn draft(target: &Target, object: &Value) -> Result<Draft, Status> {
-    if depth_within(object, DEEPEST).is_none() {
+/// 413 if it is too large, 422 if it could not be read again, 500 if it cannot be written as JSON.
+pub(super) fn draft(target: &Target, object: Value) -> Result<Draft, Status> {
+    let (kind, mut object) = match target.kind.stored_as() {
+        Some(stored) => (stored, target.kind.to_stored(object)),
+        None => (&*target.kind, object),
+    };
+    schema::add_unset_fields(kind.schema(), &mut object);
+    if depth_within(&object, DEEPEST).is_none() {
         let message = format!("the object must not be nested more than {DEEPEST} levels deep");
         return Err(Status::new(422, "Invalid", message));
     }
-    let written = |object: &Value| match body(object) {
-        Ok(body) if MISREAD.find(&body.json).is_some() => {
-            Err(Status::new(422, "Invalid", format!("no field of the object may be named {RESERVED:?}")))
-        }
-        Ok(body) => Ok(body),
-        Err(error) => Err(Status::internal(format!("{target:?} cannot be written as JSON: {error}"))),
-    };
-    let Some(stored) = target.kind.stored_as() else {
-        let meta = extract(&*target.kind, object);
-        return Ok(Draft { key: target.key(), meta: Arc::new(meta), body: written(object)? });
-    };
-    let object = target.kind.to_stored(object.clone());
-    Ok(Draft { key: target.key(), meta: Arc::new(extract(stored, &object)), body: written(&object)? })
+    let body =
+        body(&object).map_err(|error| Status::internal(format!("{target:?} cannot be written as JSON: {error}")))?;
+    if body.json.len() > MAX_OBJECT_BYTES {
+        let message =
+            format!("Request entity too large: with its defaults the object has more than {MAX_OBJECT_BYTES} bytes");
+        return Err(Status::new(413, "RequestEntityTooLarge", message));
+    }
+    if MISREAD.find(&body.json).is_some() {
+        return Err(Status::new(422, "Invalid", format!("no field of the object may be named {RESERVED:?}")));
+    }
+    Ok(Draft { key: target.key(), meta: Arc::new(extract(kind, &object)), body })
 }
 
 /// What must be known of an object without decoding it.
@@ -115,12 +120,12 @@ mod tests {
     fn what_could_not_be_read_again_is_not_written() {
         let target = Target::named("", "v1", "configmaps", "d", "c").unwrap();
         let nested = |levels| (0..levels).fold(json!({}), |inner, _| json!({ "metadata": inner }));
-        assert!(draft(&target, &nested(DEEPEST - 1)).is_ok());
-        assert_eq!(draft(&target, &nested(DEEPEST)).unwrap_err().code, 422);
+        assert!(draft(&target, nested(DEEPEST - 1)).is_ok());
+        assert_eq!(draft(&target, nested(DEEPEST)).unwrap_err().code, 422);
         let reserved = json!({ "spec": { RESERVED: 1 } });
         assert!(serde_json::from_str::<Value>(&reserved.to_string()).is_err());
-        assert_eq!(draft(&target, &reserved).unwrap_err().code, 422);
-        assert!(draft(&target, &json!({ "data": { "text": reserved.to_string() } })).is_ok());
+        assert_eq!(draft(&target, reserved.clone()).unwrap_err().code, 422);
+        assert!(draft(&target, json!({ "data": { "text": reserved.to_string() } })).is_ok());
     }
 
     #[test]

@@ -67,6 +67,8 @@ mod limits_tests;
 #[cfg(test)]
 mod quota_tests;
 #[cfg(test)]
+mod served_form_tests;
+#[cfg(test)]
 mod unique_tests;
 #[cfg(test)]
 mod write_tests;

@@ -32,15 +32,21 @@ impl FieldValidation {
     }
 }
 
+const MAX_WARNINGS: usize = 200;
+const MAX_WARNING_CHARS: usize = 4096;
+
 /// Collects the warnings of one request (`Warning: 299` headers).
 #[derive(Debug, Clone, Default)]
 pub struct Warnings(Arc<Mutex<Vec<String>>>);
 
 impl Warnings {
-    /// Adds one, once.
-    pub fn add(&self, text: String) {
+    /// Adds one, once. They become response headers, so those beyond [`MAX_WARNINGS`] are dropped and long ones are cut.
+    pub fn add(&self, mut text: String) {
+        if let Some((end, _)) = text.char_indices().nth(MAX_WARNING_CHARS) {
+            text.truncate(end);
+        }
         let mut all = self.0.lock();
-        if !all.contains(&text) {
+        if all.len() < MAX_WARNINGS && !all.contains(&text) {
             all.push(text);
         }
     }

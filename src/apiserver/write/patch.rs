@@ -65,8 +65,7 @@ impl Api {
             let current = self.current(known.view, target)?;
             let old = present(known, target, &current)?;
             let new = if target.part == Some(Subresource::Scale) {
-                let scaled = patched(target, kind, &scale::scale_of(&*target.kind, &old), body)?;
-                scale::applied(&*target.kind, &old, &scaled)?
+                scale::patched(target, &old, options, |scale| patched(target, kind, scale, body))?
             } else {
                 let new = patched(target, kind, &old, body)?;
                 addressed(target, named(target, decode_patched(target, new, body, options)?)?)?
@@ -84,7 +83,7 @@ fn patched(target: &Target, kind: PatchKind, old: &Value, body: &Value) -> Resul
         PatchKind::Strategic => {
             let definitions = registry::definitions();
             let shape = match (target.part, target.kind.schema()) {
-                (Some(Subresource::Scale), _) => definitions.by_name("io.k8s.api.autoscaling.v1.Scale"),
+                (Some(Subresource::Scale), _) => scale::shape(),
                 (_, Schema::BuiltIn(shape)) => Some(shape),
                 (_, Schema::Custom(_)) => None,
             };

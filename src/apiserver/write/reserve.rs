@@ -21,7 +21,7 @@ pub(crate) fn reservation(object: &Value, moment: &Moment) -> Result<(Compare, O
     kind.prepare_create(&mut object, moment);
     set(&mut object, "metadata.uid", uuid::Uuid::new_v4().to_string());
     let target = Target::new(kind.clone(), "", object.text("metadata.name"));
-    let draft = encode::draft(&target, &object).map_err(|error| error.to_string())?;
+    let draft = encode::draft(&target, object).map_err(|error| error.to_string())?;
     Ok((Compare::Absent(draft.key.clone()), draft.put()))
 }
 
@@ -40,6 +40,6 @@ pub(crate) fn restated(
     let mut object = old.clone();
     set(&mut object, "status", status);
     managers::record(&mut object, Some(&old), &target.part(Subresource::Status), manager, now);
-    let draft = encode::draft(target, &object)?;
+    let draft = encode::draft(target, object)?;
     Ok((Compare::Revision(draft.key.clone(), seen.revision), draft.put()))
 }

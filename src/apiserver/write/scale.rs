@@ -1,9 +1,14 @@
 //! The part `scale` of workloads (`autoscaling/v1 Scale`).
 
+use super::create::addressed;
+use super::decode::accept;
+use super::{Target, WriteOptions};
 use raftsman_api::kind::Strategy;
+use raftsman_api::registry;
+use raftsman_api::schema::{self, Shape};
 use raftsman_api::selector::Selector;
 use raftsman_api::status::{Cause, Status};
-use raftsman_api::value::{At, copy, set};
+use raftsman_api::value::{At, copy, remove, set};
 use serde_json::{Value, json};
 
 /// The scale of a workload.
@@ -33,39 +38,80 @@ fn selector(selector: &Value) -> String {
     Selector::from_json(selector).map(|selector| selector.to_string()).unwrap_or_default()
 }
 
-/// The body is a Scale.
+/// The shape of a Scale.
+pub(super) fn shape() -> Option<&'static Shape> {
+    registry::definitions().by_name("io.k8s.api.autoscaling.v1.Scale")
+}
+
+/// Decodes a Scale. Absent replicas mean zero, so a body of the wrong shape must not pass for one without them.
 ///
 /// # Errors
-/// 400 and 422.
-pub(super) fn check(scale: &Value) -> Result<(), Status> {
+/// 400 for another kind or name, wrong types, and unknown fields in a strict request; 422 for negative replicas.
+pub(super) fn decode(target: &Target, scale: Value, options: &WriteOptions) -> Result<Value, Status> {
     if !matches!(scale.text("kind"), "" | "Scale") {
         return Err(Status::bad_request(format!("the body must be a Scale, not a {}", scale.text("kind"))));
     }
-    match scale.at("spec.replicas") {
-        Value::Null => Ok(()),
-        value => match value.as_i64() {
-            Some(count) if (0..=i64::from(i32::MAX)).contains(&count) => Ok(()),
-            _ => {
-                let cause = Cause::invalid("spec.replicas", value.clone(), "must be greater than or equal to 0");
-                Err(Status::invalid("autoscaling", "Scale", scale.text("metadata.name"), vec![cause]))
-            }
-        },
+    let shape = shape().ok_or_else(|| Status::internal("the type Scale is not known"))?;
+    let scale = accept(schema::decode(registry::definitions(), shape, scale), options)
+        .map_err(|why| Status::bad_request(format!("the body cannot be handled as a Scale: {why}")))?;
+    if let Some(count) = scale.int("spec.replicas").filter(|count| *count < 0) {
+        let cause = Cause::invalid("spec.replicas", count, "must be greater than or equal to 0");
+        return Err(Status::invalid("autoscaling", "Scale", scale.text("metadata.name"), vec![cause]));
+    }
+    addressed(target, scale)
+}
+
+/// The workload with the replicas of a decoded Scale.
+pub(super) fn applied(kind: &dyn Strategy, object: &Value, scale: &Value) -> Value {
+    let mut scaled = object.clone();
+    set(&mut scaled, kind.scale_paths()[0], scale.int("spec.replicas").unwrap_or(0));
+    copy_preconditions(&mut scaled, scale);
+    scaled
+}
+
+/// What the Scale says of these is compared with the workload; what it leaves out is not.
+fn copy_preconditions(object: &mut Value, scale: &Value) {
+    for field in ["metadata.resourceVersion", "metadata.uid"].into_iter().filter(|field| scale.has(field)) {
+        copy(object, scale, field);
     }
 }
 
-/// The workload with the scale's replicas.
+/// The workload after `patch` has changed its Scale.
 ///
 /// # Errors
-/// 400, 422 as [`check`].
-pub(super) fn applied(kind: &dyn Strategy, object: &Value, scale: &Value) -> Result<Value, Status> {
-    check(scale)?;
-    let mut scaled = object.clone();
-    set(&mut scaled, kind.scale_paths()[0], scale.int("spec.replicas").unwrap_or(0));
-    for field in ["metadata.resourceVersion", "metadata.uid"] {
-        // What the scale says of them is compared; silence compares nothing.
-        copy(&mut scaled, scale, field);
+/// Those of `patch` and [`decode`]; 400 if a custom resource has no replicas and the patch sets none.
+pub(super) fn patched(
+    target: &Target,
+    object: &Value,
+    options: &WriteOptions,
+    patch: impl FnOnce(&Value) -> Result<Value, Status>,
+) -> Result<Value, Status> {
+    let [path, ..] = target.kind.scale_paths();
+    let mut scale = scale_of(&*target.kind, object);
+    if !object.has(path) {
+        remove(&mut scale, "spec.replicas");
     }
-    Ok(scaled)
+    let mut scale = patch(&scale)?;
+    if !object.has(path) && !scale.has("spec.replicas") {
+        return Err(Status::bad_request(format!("the spec replicas field \".{path}\" cannot be empty")));
+    }
+    // Clients such as Ansible put the workload's kind into the patch.
+    remove(&mut scale, "kind");
+    Ok(applied(&*target.kind, object, &decode(target, scale, options)?))
+}
+
+/// The apply configuration of the workload that says what an apply configuration of its Scale says.
+///
+/// # Errors
+/// Those of [`decode`].
+pub(super) fn configuration(target: &Target, config: &Value, options: &WriteOptions) -> Result<Value, Status> {
+    let (info, scale) = (target.info(), decode(target, config.clone(), options)?);
+    let mut translated =
+        json!({ "apiVersion": info.api_version(), "kind": info.kind, "metadata": { "name": target.name } });
+    // Not from the decoded form, which leaves out zero.
+    set(&mut translated, target.kind.scale_paths()[0], config.at("spec.replicas").clone());
+    copy_preconditions(&mut translated, &scale);
+    Ok(translated)
 }
 
 #[cfg(test)]

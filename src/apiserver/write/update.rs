@@ -14,9 +14,10 @@ use crate::unique;
 use raftsman_api::kind::Subresource;
 use raftsman_api::status::{Cause, Status};
 use raftsman_api::value::{At, set};
-use raftsman_api::{managed_fields, metadata};
+use raftsman_api::{managed_fields, metadata, schema};
 use raftsman_state::{Compare, Object, View};
 use serde_json::Value;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Upstream's words for a lost race.
@@ -55,8 +56,7 @@ impl Api {
         let new_uid = uuid::Uuid::new_v4().to_string();
         let mut created = false;
         let (scale, sent) = if target.part == Some(Subresource::Scale) {
-            scale::check(&json)?;
-            (json, None)
+            (scale::decode(target, json, options)?, None)
         } else {
             (Value::Null, Some(addressed(target, decode(target, json, options)?)?))
         };
@@ -79,7 +79,7 @@ impl Api {
             let old = present(known, target, &current)?;
             let new = match &sent {
                 Some(object) => object.clone(),
-                None => scale::applied(&*target.kind, &old, &scale)?,
+                None => scale::applied(&*target.kind, &old, &scale),
             };
             self.plan_update(known, caller, target, &current, &old, new, options, Ownership::Changes)
         };
@@ -145,10 +145,14 @@ impl Api {
             unique::carry_over(target, old, &mut object);
         }
         target.kind.default(&mut object);
+        // `old` has them too: leaving them out is no change.
+        schema::add_zero_values(target.kind.schema(), &mut object);
         if ownership == Ownership::Changes {
             managers::record(&mut object, Some(old), target, managers::manager(caller, options), &moment.now);
         }
         self.mutate(known, asking, Operation::Update, target, &mut object, Some(old))?;
+        // Again, for what a webhook has replaced.
+        schema::add_zero_values(target.kind.schema(), &mut object);
         // A scale is a change of the main resource's spec.
         let part = target.part.filter(|part| *part != Subresource::Scale);
         target.kind.prepare_update(&mut object, old, part);
@@ -161,7 +165,8 @@ impl Api {
             // Rules become stricter: what was taken before them must still report its status, and end.
             let mut before = metadata::validate(old, info);
             before.extend(target.kind.tolerated(old));
-            causes.retain(|cause| !before.contains(cause));
+            let before: HashSet<_> = before.iter().map(|cause| (&cause.field, &cause.message)).collect();
+            causes.retain(|cause| !before.contains(&(&cause.field, &cause.message)));
         }
         if !changed.is_empty() {
             // A default that is younger than the object is no change of it.
@@ -186,13 +191,13 @@ impl Api {
             let mut warnings = target.kind.warnings(&object);
             // All of them again to who writes the spec; to others, who may not know of it, what is new.
             if !warnings.is_empty() && object.at("spec") == old.at("spec") {
-                let told = target.kind.warnings(old);
+                let told: HashSet<String> = target.kind.warnings(old).into_iter().collect();
                 warnings.retain(|warning| !told.contains(warning));
             }
             warnings.into_iter().for_each(|warning| options.warnings.add(warning));
         }
         let object = for_store(known, target, object)?;
-        Ok(self.plan_put(known, target, current, old, &object, effects)?)
+        Ok(self.plan_put(known, target, current, old, object, effects)?)
     }
 
     /// The transaction that puts a changed object; a deleting one that nothing holds any more is removed instead.
@@ -202,13 +207,13 @@ impl Api {
         target: &Target,
         current: &Arc<Object>,
         old: &Value,
-        object: &Value,
+        object: Value,
         effects: Effects,
     ) -> Result<Plan, Status> {
+        let removes = deletion::is_finished(target, &object);
         let draft = draft(target, object)?;
         let mut compares = vec![Compare::Revision(draft.key.clone(), current.revision)];
         compares.extend(effects.compares);
-        let removes = deletion::is_finished(target, object);
         let mut ops = if removes { deletion::removal(known.view, target, old) } else { vec![draft.put()] };
         ops.extend(effects.ops);
         Ok(Plan::Write(Box::new(Change { compares, ops, draft, removes, before: current.revision })))

@@ -3,12 +3,21 @@
 use super::worker::{Wanted, Worker};
 use crate::plan::{Containers, Kind, Message, PodEvent, comes_and_goes};
 use crate::stream::Outbox;
-use k8s_openapi::api::core::v1::{ObjectReference, Pod, PodStatus};
+use k8s_openapi::api::core::v1::{ContainerStatus, ObjectReference, Pod, PodStatus};
 use raftsman_proto::v1::{EventReport, PodGone, PodReport};
 use std::sync::Arc;
 
 fn text(part: &Option<String>) -> String {
     part.clone().unwrap_or_default()
+}
+
+/// Container statuses as the API serves them: `state` and `lastState` are `{}` when they are unset.
+fn as_served(statuses: &Option<Vec<ContainerStatus>>) -> impl Iterator<Item = ContainerStatus> {
+    statuses.iter().flatten().cloned().map(|mut status| {
+        status.state.get_or_insert_default();
+        status.last_state.get_or_insert_default();
+        status
+    })
 }
 
 /// Whether the masters' picture of the pod lacks what this status says.
@@ -24,9 +33,9 @@ fn differs(held: Option<&PodStatus>, new: &PodStatus) -> bool {
         || held.pod_ip != new.pod_ip
         || held.pod_ips != new.pod_ips
         || held.reason != new.reason
-        || held.container_statuses != new.container_statuses
-        || held.init_container_statuses != new.init_container_statuses
-        || held.ephemeral_container_statuses != new.ephemeral_container_statuses
+        || !as_served(&held.container_statuses).eq(as_served(&new.container_statuses))
+        || !as_served(&held.init_container_statuses).eq(as_served(&new.init_container_statuses))
+        || !as_served(&held.ephemeral_container_statuses).eq(as_served(&new.ephemeral_container_statuses))
         || !new.conditions.as_deref().unwrap_or_default().iter().all(condition)
         || held.conditions.iter().flatten().any(|old| comes_and_goes(old) && !reports(&old.type_))
 }

@@ -26,8 +26,9 @@ pub(super) fn stamp(view: &View) -> [u64; 5] {
 /// The rules that a binding gives.
 pub(super) struct Grant {
     pub(super) rules: Arc<[Rule]>,
-    /// Binding, role and subject, for people.
-    pub(super) by: String,
+    /// Binding and role, for messages. Shared by all subjects of the binding: names of both can be very long.
+    pub(super) binding: Arc<str>,
+    pub(super) subject: String,
 }
 
 #[derive(Default)]
@@ -121,13 +122,18 @@ fn bind(
     subjects: Option<Vec<rbac::Subject>>,
     namespace: &str,
 ) {
+    let binding: Arc<str> = format!("{by} of {} {:?}", role.kind, role.name).into();
     for subject in subjects.unwrap_or_default() {
         let whom = match (&subject.namespace, subject.kind.as_str()) {
             (Some(namespace), "ServiceAccount") => format!("{}/{namespace}", subject.name),
             _ => subject.name.clone(),
         };
-        let by = format!("{by} of {} {:?} to {} {whom:?}", role.kind, role.name, subject.kind);
-        place.of(&subject, namespace).push(Grant { rules: rules.clone(), by });
+        let grants = place.of(&subject, namespace);
+        // A subject that is listed many times would have its rules searched as often, in every request.
+        if !grants.last().is_some_and(|last| Arc::ptr_eq(&last.rules, rules)) {
+            let subject = format!("{} {whom:?}", subject.kind);
+            grants.push(Grant { rules: rules.clone(), binding: binding.clone(), subject });
+        }
     }
 }
 

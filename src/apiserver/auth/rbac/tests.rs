@@ -4,6 +4,8 @@
 use super::{Rbac, Rule, uncovered};
 use crate::auth::{Attributes, Authorizer as _, Decision, UserInfo};
 use raftsman_state::{Body, Key, Meta, Op, Resource, State, Txn};
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -97,11 +99,78 @@ fn what_is_not_held_is_told_together() {
         ..Rule::default()
     };
     let held = [rule(&["get", "list"], &["pods"]), rule(&["get"], &["nodes"])];
-    assert!(uncovered(&[rule(&["get"], &["pods", "nodes"])], &held).is_empty());
-    let missing = uncovered(&[rule(&["get", "list", "watch"], &["nodes"])], &held);
+    assert!(uncovered(&[rule(&["get"], &["pods", "nodes"])], &held).unwrap().is_empty());
+    let missing = uncovered(&[rule(&["get", "list", "watch"], &["nodes"])], &held).unwrap();
     let shown: Vec<String> = missing.iter().map(ToString::to_string).collect();
     assert_eq!(shown, [r#"{APIGroups:[""], Resources:["nodes"], Verbs:["list" "watch"]}"#]);
     let all = Rule { verbs: vec!["*".to_owned()], urls: vec!["*".to_owned()], ..Rule::default() };
-    assert_eq!(uncovered(std::slice::from_ref(&all), &held)[0].to_string(), r#"{NonResourceURLs:["*"], Verbs:["*"]}"#);
-    assert!(uncovered(std::slice::from_ref(&all), std::slice::from_ref(&all)).is_empty());
+    assert_eq!(
+        uncovered(std::slice::from_ref(&all), &held).unwrap()[0].to_string(),
+        r#"{NonResourceURLs:["*"], Verbs:["*"]}"#
+    );
+    assert!(uncovered(std::slice::from_ref(&all), std::slice::from_ref(&all)).unwrap().is_empty());
+}
+
+#[test]
+fn the_escalation_check_does_not_build_the_product_of_a_rule() {
+    let many = |prefix: &str| (0..1000).map(|number| format!("{prefix}{number}")).collect::<Vec<_>>();
+    let wanted = [Rule {
+        verbs: many("v"),
+        api_groups: many("g"),
+        resources: many("r"),
+        resource_names: many("n"),
+        urls: Vec::new(),
+    }];
+    assert_eq!(uncovered(&wanted, &[]).unwrap().len(), 200);
+    assert_eq!(uncovered(&wanted, &wanted), Ok(Vec::new()));
+    let halves = [0..500, 500..1000].map(|half| Rule { resource_names: many("n")[half].to_vec(), ..wanted[0].clone() });
+    assert!(uncovered(&wanted, &halves).is_err(), "fails closed at its work limit");
+}
+
+#[test]
+fn the_escalation_check_agrees_with_the_authorizer() {
+    fn some(random: &mut StdRng, words: &[&str], chance: f64) -> Vec<String> {
+        words.iter().filter(|_| random.random_bool(chance)).map(|word| (*word).to_owned()).collect()
+    }
+    let rule = |random: &mut StdRng| Rule {
+        verbs: some(random, &["get", "list", "*"], 0.5),
+        api_groups: some(random, &["", "apps", "*"], 0.5),
+        resources: some(random, &["pods", "pods/log", "*/log", "*"], 0.5),
+        resource_names: some(random, &["a", "b"], 0.3),
+        urls: Vec::new(),
+    };
+    for seed in 0..2000 {
+        let mut random = StdRng::seed_from_u64(seed);
+        let (wanted, held) = (rule(&mut random), [(); 3].map(|()| rule(&mut random)));
+        let missing = uncovered(std::slice::from_ref(&wanted), &held).unwrap();
+        let mut expected = 0;
+        let names = if wanted.resource_names.is_empty() { vec![String::new()] } else { wanted.resource_names.clone() };
+        for verb in &wanted.verbs {
+            for group in &wanted.api_groups {
+                for (resource, name) in
+                    wanted.resources.iter().flat_map(|one| names.iter().map(move |name| (one, name)))
+                {
+                    let request = Attributes { group: group.clone(), ..asked(verb, resource, "", name) };
+                    expected += usize::from(!held.iter().any(|rule| rule.allows(&request)));
+                }
+            }
+        }
+        assert_eq!(missing.iter().map(|rule| rule.verbs.len()).sum::<usize>(), expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_subject_that_is_bound_many_times_has_the_rules_once() {
+    let (mut state, rbac) = (State::default(), Rbac::default());
+    put(&mut state, "roles", "a", "r", json!({ "rules": [{ "verbs": ["get"] }] }));
+    let mut subjects = vec![json!({ "kind": "User", "name": "jane" }); 100];
+    subjects.push(json!({ "kind": "Group", "name": "people" }));
+    put(
+        &mut state,
+        "rolebindings",
+        "a",
+        "b",
+        json!({ "roleRef": { "kind": "Role", "name": "r" }, "subjects": subjects }),
+    );
+    assert_eq!(rbac.rules(&state.view(), &UserInfo::new("jane", ["people".to_owned()]), "a").len(), 1);
 }
