@@ -1,8 +1,9 @@
 //! What the API does with an object once its body is read.
 
+use crate::limits::{Limit, WRITE};
 use raftsman_api::kind::{Moment, Strategy};
 use raftsman_api::value::At;
-use raftsman_api::{managed_fields, metadata, registry};
+use raftsman_api::{managed_fields, metadata, registry, schema};
 use serde_json::Value;
 
 pub(crate) const NOW: &str = "2030-01-01T00:00:00Z";
@@ -15,6 +16,11 @@ pub(crate) fn kind_of(object: &Value) -> Option<&'static dyn Strategy> {
 
 /// Creates an object of the kind that it names; what is accepted can be read again and shown in every form.
 pub(crate) fn create(sent: Value) -> Option<Value> {
+    let text = sent.to_string();
+    Limit::of(WRITE, text.len()).with_regexes_of(&text).check("creating", || write(sent.clone()))
+}
+
+fn write(sent: Value) -> Option<Value> {
     let kind = kind_of(&sent)?;
     let mut object = kind.decode(sent).ok()?.object;
     kind.default(&mut object);
@@ -26,6 +32,7 @@ pub(crate) fn create(sent: Value) -> Option<Value> {
         return None;
     }
     let _ = (kind.warnings(&object), kind.fields(&object), kind.index(&object));
+    schema::add_unset_fields(kind.schema(), &mut object);
     assert_eq!(kind.cells(&object, NOW).len(), kind.columns().len());
     assert!(kind.decode(object.clone()).is_ok(), "accepted once and not again: {object}");
     assert!(crate::protobuf::body(object.to_string().as_bytes()).is_some(), "accepted without a protobuf: {object}");

@@ -63,7 +63,11 @@ fn run(name: &str, target: fn(&[u8]) -> bool) {
     files.sort();
     let seeds: Vec<Vec<u8>> = files.iter().map(|file| std::fs::read(file).unwrap()).collect();
     for (file, seed) in files.iter().zip(&seeds) {
-        assert!(target(seed), "{} is refused: its mutations would not get far", file.display());
+        assert!(
+            raftsman_fuzz_targets::run(target, seed).0,
+            "{} is refused: its mutations would not get far",
+            file.display()
+        );
     }
     let first = number("FUZZ_SEED", 0);
     for seed in first..first + number("FUZZ_RUNS", 500) {
@@ -72,7 +76,7 @@ fn run(name: &str, target: fn(&[u8]) -> bool) {
         for _ in 0..draw.random_range(1..4) {
             mutate(&mut input, seeds.choose(&mut draw).unwrap(), &mut draw);
         }
-        if std::panic::catch_unwind(|| target(&input)).is_err() {
+        if std::panic::catch_unwind(|| raftsman_fuzz_targets::run(target, &input)).is_err() {
             let again = format!("FUZZ_SEED={seed} FUZZ_RUNS=1 cargo nextest run -p raftsman-fuzz-targets {name}");
             panic!("{}\nagain: {again}", input.escape_ascii());
         }
@@ -88,4 +92,4 @@ macro_rules! targets {
     )*};
 }
 
-targets!(json, yaml, protobuf, cbor, patch, selector, quantity, cel, token, spdy);
+targets!(json, yaml, protobuf, cbor, patch, selector, quantity, cel, rbac, token, spdy);

@@ -1,5 +1,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    raftsman_fuzz_targets::selector(data);
+    raftsman_fuzz_targets::run(raftsman_fuzz_targets::selector, data);
 });

@@ -1,0 +1,5 @@
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    raftsman_fuzz_targets::run(raftsman_fuzz_targets::rbac, data);
+});
