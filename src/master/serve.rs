@@ -175,7 +175,7 @@ pub async fn run(
     }
     let (mut carried, mut witnessing) = (JoinSet::new(), JoinSet::new());
     if let Some((vip, door)) = virtual_door {
-        let address = LinkAddress::new(vip, config.address, send).await;
+        let address = LinkAddress::new(SocketAddr::new(vip, config.ports.api), config.address, send).await;
         let address = Arc::new(address.map_err(|e| MasterError::Config(e.to_string()))?);
         // Channels of its own: a stream that breaks is not to take members' requests with it.
         let peers = Peers::new(&pems, store.members());

@@ -6,6 +6,7 @@ mod checksum;
 mod connections;
 mod ndp;
 mod plan;
+mod reset_filter;
 mod tickle;
 mod uplinks;
 
@@ -14,8 +15,11 @@ use crate::border::{
 };
 use futures::stream::BoxStream;
 use ipnet::IpNet;
+use parking_lot::Mutex;
+use reset_filter::ResetFilter;
 use std::fmt::Display;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 use uplinks::Uplinks;
 
@@ -48,14 +52,17 @@ async fn tickle(connections: Vec<TcpConnection>) -> Result<(), NetworkError> {
 pub struct LinkAddress {
     address: IpAddr,
     uplinks: Uplinks,
+    /// Installed while the address is held. `None`: the kernel has no netfilter netlink.
+    reset_filter: Option<Arc<Mutex<ResetFilter>>>,
 }
 
 impl LinkAddress {
-    /// The virtual `address`, on the interface that has the address `beside`. Changes nothing yet.
+    /// The virtual address with the API's port, on the interface that has the address `beside`. Changes nothing yet.
     ///
     /// # Errors
     /// `Invalid` for IPv6, which has no virtual address so far; `Kernel` when route netlink cannot be opened.
-    pub async fn new(address: IpAddr, beside: IpAddr, send: SendFrame) -> Result<Self, NetworkError> {
+    pub async fn new(server: SocketAddr, beside: IpAddr, send: SendFrame) -> Result<Self, NetworkError> {
+        let address = server.ip();
         for (what, ip) in [("the address", address), ("this host's address", beside)] {
             if ip.is_ipv6() {
                 return Err(NetworkError::Invalid(format!(
@@ -64,14 +71,21 @@ impl LinkAddress {
                 )));
             }
         }
-        Ok(Self { address, uplinks: Uplinks::new(vec![beside], send).await? })
+        let reset_filter = ResetFilter::open(server).inspect_err(|error| {
+            tracing::warn!(%error, "cannot use nftables; if this process is killed, clients of the virtual address are refused until it moves");
+        });
+        let reset_filter = reset_filter.ok().map(|filter| Arc::new(Mutex::new(filter)));
+        Ok(Self { address, uplinks: Uplinks::new(vec![beside], send).await?, reset_filter })
     }
 }
 
 #[async_trait::async_trait]
 impl VirtualAddress for LinkAddress {
     async fn hold(&self, lifetime: Duration) -> Result<(), NetworkError> {
-        self.uplinks.hold(self.address, lifetime).await
+        self.uplinks.hold(self.address, lifetime).await?;
+        let Some(filter) = self.reset_filter.clone() else { return Ok(()) };
+        let ensured = tokio::task::spawn_blocking(move || filter.lock().ensure()).await;
+        ensured.map_err(|error| failed("install the nftables rule of the virtual address", &error))
     }
 
     async fn announce(&self) -> Result<(), NetworkError> {
@@ -79,7 +93,9 @@ impl VirtualAddress for LinkAddress {
     }
 
     async fn release(&self) -> Result<(), NetworkError> {
-        self.uplinks.release(self.address).await
+        self.uplinks.release(self.address).await?;
+        let Some(filter) = self.reset_filter.clone() else { return Ok(()) };
+        blocking("remove the nftables rule of the virtual address", move || filter.lock().remove()).await
     }
 
     async fn tickle(&self, connections: Vec<TcpConnection>) -> Result<(), NetworkError> {
