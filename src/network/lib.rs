@@ -14,6 +14,7 @@ mod linux;
 mod nft;
 mod policy;
 mod rules;
+mod stub_resolver;
 mod tunnel;
 mod vip;
 
@@ -22,4 +23,5 @@ pub use links::can;
 pub use linux::{LinuxConfig, LinuxNetwork};
 #[cfg(any(test, feature = "testing"))]
 pub use policy::{Connection, PolicyTrial};
+pub use stub_resolver::redirect_stub_resolver;
 pub use vip::{LinkAddress, LinkAddresses, carry};

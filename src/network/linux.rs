@@ -3,16 +3,19 @@
 mod between;
 mod forwarding;
 mod isolation;
+mod monitor;
 
 use crate::border::{HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, Policies, Services};
 use crate::dns::{Resolver, ResolverProgram};
+use crate::firewall::Chain;
 use crate::links::pods::{self, Attached, Uplink};
 use crate::links::{Conn, Fabric, Ipam, Namespace, host};
 use crate::nft::NftSocket;
 use crate::policy::PolicyTables;
 use crate::rules::{Place, Tables};
 use async_trait::async_trait;
-use forwarding::{Forwarding, TRIAL};
+use forwarding::TRIAL;
+use monitor::Monitor;
 use raftsman_api::backend::{Backend, Reach};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -56,7 +59,9 @@ pub struct LinuxNetwork {
     tables: Arc<Mutex<Tables>>,
     policies: Arc<Mutex<PolicyTables>>,
     resolver: Resolver,
-    forwarding: Mutex<Option<Forwarding>>,
+    /// The foreign chains under which pods' packets were last seen to pass.
+    passing_with: Mutex<Option<Vec<Chain>>>,
+    monitor: Monitor,
 }
 
 /// What attaching pods needs.
@@ -103,8 +108,10 @@ impl LinuxNetwork {
             })
         });
         let (services, policies) = sockets.await?;
+        let own_ports = services.iter().chain(&policies).map(NftSocket::port).collect();
         let tables = Tables::new(&config.table, &config.prefix, services);
         let policies = PolicyTables::new(&format!("{}-policies-", config.table), policies);
+        let monitor = Monitor::start(&namespace, &config.prefix, own_ports).await?;
         let network = Self {
             prefix: config.prefix,
             table_name: config.table,
@@ -112,7 +119,8 @@ impl LinuxNetwork {
             tables: Arc::new(Mutex::new(tables)),
             policies: Arc::new(Mutex::new(policies)),
             resolver: Resolver::new(config.resolver, namespace.clone()),
-            forwarding: Mutex::default(),
+            passing_with: Mutex::default(),
+            monitor,
             namespace,
         };
         network.with_tables(Tables::probe).await?;
@@ -194,6 +202,7 @@ impl Pods {
 impl Network for LinuxNetwork {
     async fn configure(&self, node: &NodeNetwork) -> Result<(), NetworkError> {
         let places = Place::all(node)?;
+        self.monitor.watch_addresses(places.iter().map(|place| place.node).chain([node.dns_ip]).collect());
         if self.with_tables(Tables::are_of_first_versions).await? {
             host::restore_patience(&self.namespace).await?;
         }
@@ -339,8 +348,9 @@ impl Network for LinuxNetwork {
     async fn verify(&self) -> Result<(), NetworkError> {
         let mut errors = Vec::new();
         let mut note = |result: Result<(), NetworkError>| errors.extend(result.err().map(|e| e.to_string()));
-        note(self.with_tables(Tables::verify).await);
+        // Policies first: while their table is missing, isolated pods are open.
         note(self.with_policies(PolicyTables::verify).await);
+        note(self.with_tables(Tables::verify).await);
         let mut pods = self.pods.lock().await;
         let places = pods.ready()?.1.places;
         match host::configure(&pods.host, &self.namespace, &places).await {
@@ -360,6 +370,10 @@ impl Network for LinuxNetwork {
         // The kernel's word counts, should somebody else have changed something.
         pods.taken = Some(all.into_iter().map(|attached| (attached.uid, attached.ips)).collect());
         host::join(errors, "look at the node's network")
+    }
+
+    async fn changed_externally(&self) {
+        self.monitor.changed().await;
     }
 
     async fn forwards(&self) -> Result<(), NetworkError> {

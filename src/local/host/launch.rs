@@ -58,6 +58,7 @@ impl Launch {
         }
         // Of this thread only, and it is this thread that becomes the program.
         enter(&self.netns)?;
+        redirect_dns();
         // Already a leader of its session: as good.
         let _ = nix::unistd::setsid();
         raise_limits();
@@ -65,6 +66,16 @@ impl Launch {
         let environment = self.environment.as_deref().map(environment::read).transpose()?.unwrap_or_default();
         let error = std::process::Command::new(program).args(arguments).envs(environment).exec();
         Err(error).with_context(|| format!("run {program}"))
+    }
+}
+
+/// A stub resolver on the machine's loopback interface (systemd-resolved) is unreachable from the host's network namespace.
+fn redirect_dns() {
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let (machine, upstream) = (read("/etc/resolv.conf"), read("/run/systemd/resolve/resolv.conf"));
+    if let Err(error) = raftsman_network::redirect_stub_resolver(&machine, &upstream) {
+        // Standard error is the host's log.
+        eprintln!("warning: this host cannot resolve DNS names: {error}");
     }
 }
 

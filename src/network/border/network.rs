@@ -46,7 +46,11 @@ pub trait Network: Send + Sync + 'static {
     /// Looks at what the kernel has of all that, and puts back what somebody else took away. What is whole stays untouched.
     async fn verify(&self) -> Result<(), NetworkError>;
 
-    /// Whether packets get through this host from pod to pod; has them let through where that is for us to do. Not for every
+    /// Waits until another program may have changed routes, links, addresses or firewall rules: [`Network::verify`] and
+    /// [`Network::forwards`] are then due. A change made while nobody waits is remembered. Cancel safe.
+    async fn changed_externally(&self);
+
+    /// Whether packets get through this host from pod to pod and to the resolver; has them let through where that is for us to do. Not for every
     /// packet: costs little while nothing changes.
     ///
     /// # Errors

@@ -16,7 +16,7 @@ mod upstream;
 mod wire;
 
 pub use launch::{ResolverProgram, end};
-pub use resolver::Resolver;
+pub use resolver::{PORT, Resolver};
 
 #[cfg(test)]
 mod answer_tests;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 /// The port of DNS.
-const PORT: u16 = 53;
+pub const PORT: u16 = 53;
 /// A process that could not be started is tried again after this.
 const AGAIN: Duration = Duration::from_secs(1);
 

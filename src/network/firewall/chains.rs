@@ -9,7 +9,7 @@ const GET_CHAINS: u16 = (10 << 8) | 4;
 /// `NFPROTO_INET`.
 const INET: u8 = 1;
 
-/// A chain, as far as it tells what becomes of forwarded packets.
+/// A chain, as far as it tells what becomes of pods' packets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chain {
     /// `NFPROTO_*`.
@@ -20,6 +20,8 @@ pub struct Chain {
     pub name: String,
     /// Forwarded packets begin here.
     pub forwards: Option<Ruler>,
+    /// Packets for this host begin here.
+    pub receives: Option<Ruler>,
     /// Rules in it and to it.
     pub uses: u32,
 }
@@ -56,6 +58,7 @@ impl Chain {
             table: text(attribute(body, 1)?),
             name: text(attribute(body, 3)?),
             forwards: (at == Some(Hook::Forward as u32) && filters).then_some(ruler),
+            receives: (at == Some(Hook::Input as u32) && filters).then_some(ruler),
             uses: number(body, 6).unwrap_or_default(),
         })
     }
@@ -67,7 +70,12 @@ impl Chain {
 
     /// By its policy, or by a rule.
     pub fn may_drop(&self) -> bool {
-        self.forwards == Some(Ruler::Drops) || self.uses > 0
+        self.drops_by_policy() || self.uses > 0
+    }
+
+    /// Whether it drops what no rule accepts.
+    pub fn drops_by_policy(&self) -> bool {
+        self.forwards.or(self.receives) == Some(Ruler::Drops)
     }
 }
 
@@ -79,7 +87,7 @@ impl fmt::Display for Chain {
             _ => "ip",
         };
         write!(f, "chain {} of table {family} {}", self.name, self.table)?;
-        if self.forwards == Some(Ruler::Drops) { write!(f, " (policy drop)") } else { Ok(()) }
+        if self.drops_by_policy() { write!(f, " (policy drop)") } else { Ok(()) }
     }
 }
 

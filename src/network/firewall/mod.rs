@@ -19,6 +19,8 @@ const GET_RULES: u16 = (10 << 8) | 7;
 /// iptables' table and its chain for forwarded packets.
 const FILTER: &str = "filter";
 const FORWARD: &str = "FORWARD";
+/// Its chain for packets addressed to this host.
+const INPUT: &str = "INPUT";
 /// Docker keeps this chain for others' rules, and goes through it first.
 const DOCKER_USER: &str = "DOCKER-USER";
 
@@ -39,8 +41,16 @@ impl Firewall {
     /// # Errors
     /// The kernel refuses.
     pub fn chains(&mut self, own: impl Fn(&str) -> bool) -> Result<Vec<Chain>, NetworkError> {
+        self.all_chains(own).map(|all| all.into_iter().filter(|chain| chain.forwards.is_some()).collect())
+    }
+
+    /// Every chain of others' tables, base chain or not. `own` recognizes our tables' names.
+    ///
+    /// # Errors
+    /// The kernel refuses.
+    pub fn all_chains(&mut self, own: impl Fn(&str) -> bool) -> Result<Vec<Chain>, NetworkError> {
         let mut all = Chain::all(&mut self.0).map_err(|error| failed(&error))?;
-        all.retain(|chain| chain.forwards.is_some() && !own(&chain.table));
+        all.retain(|chain| !own(&chain.table));
         Ok(all)
     }
 
@@ -50,11 +60,23 @@ impl Firewall {
     /// # Errors
     /// The kernel refuses.
     pub fn allow(&mut self, tag: &str, what: &[Passing]) -> Result<Option<String>, NetworkError> {
+        self.allow_in(FORWARD, tag, what)
+    }
+
+    /// Like [`Firewall::allow`], for packets addressed to this host. Needs a tag of its own.
+    ///
+    /// # Errors
+    /// The kernel refuses.
+    pub fn allow_input(&mut self, tag: &str, what: &[Passing]) -> Result<Option<String>, NetworkError> {
+        self.allow_in(INPUT, tag, what)
+    }
+
+    fn allow_in(&mut self, base: &str, tag: &str, what: &[Passing]) -> Result<Option<String>, NetworkError> {
         let mut allowed = None;
         for family in IpFamily::BOTH {
             let what: Vec<&Passing> = what.iter().filter(|passing| passing.is_of(family)).collect();
             if !what.is_empty() {
-                allowed = self.try_allow(family, tag, &what).map_err(|error| failed(&error))?.or(allowed);
+                allowed = self.try_allow(family, base, tag, &what).map_err(|error| failed(&error))?.or(allowed);
             }
         }
         Ok(allowed)
@@ -80,13 +102,19 @@ impl Firewall {
         Ok(())
     }
 
-    fn try_allow(&mut self, family: IpFamily, tag: &str, what: &[&Passing]) -> Result<Option<String>, NftError> {
+    fn try_allow(
+        &mut self,
+        family: IpFamily,
+        base: &str,
+        tag: &str,
+        what: &[&Passing],
+    ) -> Result<Option<String>, NftError> {
         let all = Chain::all(&mut self.0)?;
         let of_iptables = |name: &str| all.iter().find(|chain| chain.is_of_iptables(family) && chain.name == name);
-        if !of_iptables(FORWARD).is_some_and(Chain::may_drop) {
+        if !of_iptables(base).is_some_and(Chain::may_drop) {
             return Ok(None);
         }
-        let chain = if of_iptables(DOCKER_USER).is_some() { DOCKER_USER } else { FORWARD };
+        let chain = if base == FORWARD && of_iptables(DOCKER_USER).is_some() { DOCKER_USER } else { base };
         let old = self.tagged(family, tag)?;
         if old.len() != what.len() || old.iter().any(|(at, _)| at != chain) {
             let mut ops = deletions(old);

@@ -19,13 +19,15 @@ pub enum Passing {
     In(String),
     /// That leave by this interface.
     Out(String),
+    /// From the first range to the second.
+    Between(IpNet, IpNet),
 }
 
 impl Passing {
     /// Whether there are such packets in this family.
     pub(super) fn is_of(&self, family: IpFamily) -> bool {
         match self {
-            Self::From(net) | Self::To(net) => IpFamily::of_range(*net) == family,
+            Self::From(net) | Self::To(net) | Self::Between(net, _) => IpFamily::of_range(*net) == family,
             Self::In(_) | Self::Out(_) => true,
         }
     }
@@ -39,6 +41,7 @@ impl Passing {
         let which = match self {
             Self::From(net) => source_in(*net, true),
             Self::To(net) => destination_in(*net, true),
+            Self::Between(from, to) => [source_in(*from, true), destination_in(*to, true)].concat(),
             Self::In(name) => by(MetaKey::InName, name),
             Self::Out(name) => by(MetaKey::OutName, name),
         };

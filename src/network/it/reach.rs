@@ -166,3 +166,23 @@ async fn udp_flows_move_when_their_endpoint_goes() {
     assert!(tokio::task::block_in_place(|| udp_ask(&outside)).is_ok());
     lab.hosts[0].network.teardown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_cannot_spoof_an_ipv4_source_on_a_host_with_loose_reverse_path_filtering() {
+    let lab = Lab::new(1).await;
+    let (server, trusted, pod) = (lab.pod(0, "server").await, lab.pod(0, "trusted").await, lab.pod(0, "pod").await);
+    // Ubuntu's default, which overrides the strict setting of each pod's interface.
+    lab.hosts[0].netns.run(|| std::fs::write("/proc/sys/net/ipv4/conf/all/rp_filter", "2").unwrap());
+    let socket = server.netns.run(|| std::net::UdpSocket::bind("0.0.0.0:8080").unwrap());
+    socket.set_read_timeout(Some(std::time::Duration::from_secs(30))).unwrap();
+    let (to, sources) = (server.ip, [trusted.ip, pod.ip]);
+    pod.netns.run(move || {
+        for source in sources {
+            let sender = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None).unwrap();
+            sender.set_ip_transparent_v4(true).unwrap();
+            sender.bind(&std::net::SocketAddr::from((source, 0)).into()).unwrap();
+            sender.send_to(b"x", &std::net::SocketAddr::from((to, 8080)).into()).unwrap();
+        }
+    });
+    assert_eq!(socket.recv_from(&mut [0]).unwrap().1.ip(), pod.ip, "the first datagram to arrive");
+}

@@ -12,10 +12,10 @@ mod names;
 mod namespace;
 mod neighbours;
 pub mod pods;
-mod sysctl;
+pub mod sysctl;
 mod wireguard;
 
-pub use conn::{Conn, Link, address, failed};
+pub use conn::{Conn, Link, PROTOCOL, address, failed};
 pub use devices::can;
 pub use fabric::Fabric;
 pub use guest::Guest;

@@ -57,7 +57,8 @@ pub async fn find(host: &Conn, prefix: &str, uid: &str) -> Result<Option<Attache
     Ok(named.map(|(uid, ips)| Attached { uid, ips, link }))
 }
 
-fn is_host_end(name: &str, prefix: &str) -> bool {
+/// Whether an interface name is that of the host's end of a pod's veth pair.
+pub fn is_host_end(name: &str, prefix: &str) -> bool {
     name.strip_prefix(prefix).is_some_and(|rest| rest.len() == 12 && rest.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
@@ -186,7 +187,7 @@ pub async fn outside(
 ) -> Result<(), NetworkError> {
     let link = &attached.link;
     let name = link.name.clone();
-    // A pod may not send from another's address. (For IPv6 that is a rule.)
+    // A second line of defence against spoofed sources, while the nftables rule is missing.
     namespace.run(move || sysctl::set_quietly(&format!("net/ipv4/conf/{name}/rp_filter"), "1")).await?;
     host.up(link.index, &link.name).await?;
     for ip in &attached.ips {

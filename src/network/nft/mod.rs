@@ -17,4 +17,4 @@ pub use error::NftError;
 pub use events::{TcpEvent, TcpEvents, established};
 pub use expr::{Expr, Header, MetaKey, Verdict, reg};
 pub use op::{Base, Data, DataType, Element, Hook, Op, Set, SetKind, TABLE_COMMENT, comment};
-pub use socket::{Family, NftSocket};
+pub use socket::{Family, NftSocket, Received, received};

@@ -44,14 +44,17 @@ impl From<IpFamily> for Family {
 /// A socket of one network namespace.
 pub struct NftSocket {
     socket: Socket,
+    port: u32,
     sequence: u32,
     send_buffer: usize,
 }
 
 /// One received message.
-pub(super) struct Received<'a> {
+pub struct Received<'a> {
     pub kind: u16,
     sequence: u32,
+    /// In a notification, the port ID of the socket whose request caused it.
+    pub port: u32,
     pub body: &'a [u8],
 }
 
@@ -59,13 +62,18 @@ impl NftSocket {
     /// Opens a socket in the calling thread's network namespace.
     pub fn open() -> io::Result<Self> {
         let mut socket = Socket::new(NETLINK_NETFILTER)?;
-        socket.bind(&SocketAddr::new(0, 0))?;
+        let port = socket.bind_auto()?.port_number();
         // Only makes errors longer; old kernels lack it.
         socket.set_ext_ack(true).ok();
         socket.set_cap_ack(true).ok();
         setsockopt(&socket, sockopt::RcvBufForce, &(4 << 20)).ok();
         socket2::SockRef::from(&socket).set_read_timeout(Some(Duration::from_secs(10)))?;
-        Ok(Self { socket, sequence: 0, send_buffer: 0 })
+        Ok(Self { socket, port, sequence: 0, send_buffer: 0 })
+    }
+
+    /// The netlink port ID, which notifications of this socket's changes carry.
+    pub fn port(&self) -> u32 {
+        self.port
     }
 
     /// Carries out the changes in one transaction: all or none.
@@ -187,13 +195,15 @@ impl NftSocket {
     }
 }
 
-pub(super) fn received(mut rest: &[u8]) -> impl Iterator<Item = Received<'_>> {
+/// The messages of one datagram.
+pub fn received(mut rest: &[u8]) -> impl Iterator<Item = Received<'_>> {
     std::iter::from_fn(move || {
         let header: &[u8; HEADER] = rest.get(..HEADER)?.try_into().ok()?;
         let length = u32::from_ne_bytes([header[0], header[1], header[2], header[3]]) as usize;
         let message = Received {
             kind: u16::from_ne_bytes([header[4], header[5]]),
             sequence: u32::from_ne_bytes([header[8], header[9], header[10], header[11]]),
+            port: u32::from_ne_bytes([header[12], header[13], header[14], header[15]]),
             body: rest.get(HEADER..length)?,
         };
         rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();

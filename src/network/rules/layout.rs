@@ -11,7 +11,7 @@ use crate::rules::parts::{
 };
 use crate::rules::place::Place;
 use ipnet::IpNet;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Fronts with an address → chain.
 pub const SERVICES: &str = "svc";
@@ -65,24 +65,21 @@ pub fn base(place: &Place, pods: &str) -> Vec<Op> {
         ("nat-prerouting", nat(Hook::Prerouting, -100)),
         ("nat-output", nat(Hook::Output, -100)),
         ("nat-postrouting", nat(Hook::Postrouting, 100)),
+        // Before connections are tracked.
+        ("filter-prerouting", Some(Base { kind: "filter", hook: Hook::Prerouting, priority: -300 })),
         ("filter-input", filter(Hook::Input)),
         ("filter-forward", filter(Hook::Forward)),
         ("filter-output", filter(Hook::Output)),
     ];
     ops.extend(chains.map(|(name, base)| Op::AddChain { name: name.to_owned(), base }));
-    if place.family == IpFamily::V6 {
-        // Before connections are tracked.
-        let base = Some(Base { kind: "filter", hook: Hook::Prerouting, priority: -300 });
-        ops.push(Op::AddChain { name: "filter-prerouting".to_owned(), base });
-        ops.push(Op::AddRule { chain: "filter-prerouting".to_owned(), exprs: no_false_senders(pods) });
-    }
     for (chain, rules) in [
         ("reject", reject(place.family)),
         ("services", services(place)),
         ("nat-prerouting", prerouting(place)),
         ("nat-output", vec![vec![jump("services")]]),
         ("nat-postrouting", postrouting(place)),
-        ("filter-input", input(place.family)),
+        ("filter-prerouting", vec![no_false_senders(pods)]),
+        ("filter-input", input(place)),
         ("filter-forward", forward(place)),
         ("filter-output", output(place)),
     ] {
@@ -200,7 +197,8 @@ fn postrouting(place: &Place) -> Vec<Rule> {
     ]
 }
 
-/// A pod may not send from another's address. (For IPv4 that is a setting of the interface.)
+/// A pod may not send from another's address. The interface's `rp_filter` is not enough: the kernel uses the higher of that and
+/// `conf/all/rp_filter`, which distributions set to 2 (loose).
 fn no_false_senders(pods: &str) -> Rule {
     vec![
         Expr::Meta { dreg: reg(0), key: MetaKey::InName },
@@ -212,8 +210,22 @@ fn no_false_senders(pods: &str) -> Rule {
     ]
 }
 
-fn input(family: IpFamily) -> Vec<Rule> {
-    vec![established(), refuse_front(family), refuse_node_port(), refuse_untranslated(family)]
+fn input(place: &Place) -> Vec<Rule> {
+    let family = place.family;
+    let mut rules = vec![established(), refuse_front(family), refuse_node_port(), refuse_untranslated(family)];
+    rules.extend(place.resolver.map(only_dns));
+    rules
+}
+
+/// The host's firewall is opened for the resolver's address, so services that listen on all addresses must not be reachable there.
+fn only_dns(resolver: IpAddr) -> Rule {
+    let icmp = if resolver.is_ipv4() { 1 } else { 58 };
+    let other_port = vec![
+        Expr::Cmp { sreg: reg(0), equal: false, data: vec![icmp] },
+        Expr::Cmp { sreg: reg(1), equal: false, data: crate::dns::PORT.to_be_bytes().to_vec() },
+        Expr::Verdict(Verdict::Goto("reject".to_owned())),
+    ];
+    [destination_is(resolver, true), load_port(0), other_port].concat()
 }
 
 fn forward(place: &Place) -> Vec<Rule> {

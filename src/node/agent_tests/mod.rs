@@ -5,6 +5,7 @@ mod beside;
 mod fenced;
 mod isolated;
 mod masters;
+mod network;
 mod pods;
 mod pressed;
 mod resized;

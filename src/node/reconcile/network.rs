@@ -17,11 +17,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 const GATHER: Duration = Duration::from_millis(10);
 const AGAIN: Duration = Duration::from_secs(2);
-/// The kernel's own state is others' too: it is looked at this often.
+/// Resync for what sends no netlink notification: sysctls, iptables-legacy, the host's resolv.conf.
 const VERIFY: Duration = Duration::from_secs(30);
+/// Least time between two repairs, so that a program which changes rules all the time costs little.
+const REPAIR_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The addresses that other nodes reach it by.
 fn addresses(node: &Node) -> Vec<IpAddr> {
@@ -142,8 +145,14 @@ impl Networking {
     pub async fn run(mut self, changes: &mut mpsc::UnboundedReceiver<Vec<Change>>) {
         let mut verify = tokio::time::interval(VERIFY);
         verify.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let (network, mut next_repair) = (Arc::clone(&self.shared.network), Instant::now());
         loop {
             let done = self.bring().await;
+            let repair_after = tokio::time::sleep_until(next_repair);
+            let changed_externally = async {
+                repair_after.await;
+                network.changed_externally().await;
+            };
             tokio::select! {
                 news = changes.recv() => match news {
                     Some(news) => self.note(news),
@@ -153,6 +162,10 @@ impl Networking {
                 _ = verify.tick() => {
                     self.verify().await;
                     self.look = true;
+                }
+                () = changed_externally => {
+                    self.verify().await;
+                    next_repair = Instant::now() + REPAIR_INTERVAL;
                 }
                 // The kernel refused: again after a while, or when told.
                 () = tokio::time::sleep(AGAIN), if !done => {}
@@ -391,7 +404,13 @@ impl Networking {
         for name in std::mem::take(&mut self.touched) {
             let mut new = entry(&world, &name, own);
             if let Some(new) = &mut new {
-                new.grown = new.cluster_ips.iter().any(|ip| !self.shared.config.network.service_cidr.contains(ip));
+                let service_cidr = &self.shared.config.network.service_cidr;
+                new.grown = new.cluster_ips.iter().any(|ip| !service_cidr.contains(ip));
+                // Whoever may create a Service could otherwise intercept the ClusterIP of another, such as `kubernetes`.
+                for ip in new.external_ips.extract_if(.., |ip| service_cidr.contains(ip)) {
+                    let (namespace, service) = (&name.0, &name.1);
+                    tracing::warn!(namespace, service, %ip, "ignoring an external IP inside the Service CIDR");
+                }
             }
             let new = new.map(Arc::new);
             self.checks

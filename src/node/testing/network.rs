@@ -31,6 +31,10 @@ pub struct FakeNetwork {
     pub refuses_policies: Mutex<bool>,
     /// The host's firewall drops what is forwarded: why.
     pub blocked: Mutex<Option<String>>,
+    /// Signals a change by another program.
+    pub external_change: tokio::sync::Notify,
+    /// Counts the calls of `verify`.
+    pub verified: Mutex<usize>,
     /// Addresses that this machine carries, each until the kernel takes it away.
     pub carried: Mutex<BTreeMap<IpAddr, Instant>>,
     /// Addresses that another machine on the link answers for.
@@ -112,7 +116,12 @@ impl Network for FakeNetwork {
     }
 
     async fn verify(&self) -> Result<(), NetworkError> {
+        *self.verified.lock() += 1;
         Ok(())
+    }
+
+    async fn changed_externally(&self) {
+        self.external_change.notified().await;
     }
 
     async fn forwards(&self) -> Result<(), NetworkError> {

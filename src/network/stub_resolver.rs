@@ -1,0 +1,75 @@
+//! DNS for a network namespace that shares the machine's `/etc/resolv.conf` but not its loopback interface.
+//!
+//! With systemd-resolved that file names 127.0.0.53, where nobody listens in another namespace. nftables redirects queries for that
+//! address to the server behind the stub, so every resolver library works unchanged, and no mount namespace is needed.
+
+use crate::border::{IpFamily, NetworkError};
+use crate::links::sysctl;
+use crate::nft::{Base, Expr, Family, Header, Hook, MetaKey, NftSocket, Op, Verdict, reg};
+use crate::rules::parts::{Rule, destination_in, destination_is, established, loopback, source_in};
+use std::net::{IpAddr, Ipv4Addr};
+
+const TABLE: &str = "raftsman-stub-resolver";
+const DNS_PORT: [u8; 2] = 53_u16.to_be_bytes();
+
+/// Redirects the calling thread's network namespace from the loopback server of `resolv_conf` to the first IPv4 server of
+/// `upstream_conf` (both in the format of resolv.conf). Does nothing if `resolv_conf` does not begin with a loopback server.
+///
+/// # Errors
+/// `upstream_conf` names no usable server, or the kernel refuses.
+pub fn redirect_stub_resolver(resolv_conf: &str, upstream_conf: &str) -> Result<(), NetworkError> {
+    let Some(stub) = nameservers(resolv_conf).next().filter(Ipv4Addr::is_loopback) else { return Ok(()) };
+    let mut servers = nameservers(resolv_conf).chain(nameservers(upstream_conf));
+    let upstream = servers.find(|server| !server.is_loopback()).ok_or_else(|| {
+        NetworkError::Invalid(format!(
+            "the DNS server {stub} is on this machine's loopback interface, and no IPv4 server behind it is known"
+        ))
+    })?;
+    let failed =
+        |reason: String| NetworkError::Kernel { what: format!("redirect DNS from {stub} to {upstream}"), reason };
+    let mut socket = NftSocket::open().map_err(|error| failed(error.to_string()))?;
+    socket.commit(Family::Ip, TABLE, &table(stub, upstream)).map_err(|error| failed(error.to_string()))?;
+    // Queries have a loopback source until they are masqueraded, which is after routing.
+    sysctl::set("net/ipv4/conf/all/route_localnet", "1")
+}
+
+fn nameservers(text: &str) -> impl Iterator<Item = Ipv4Addr> {
+    text.lines()
+        .filter_map(|line| line.trim_start().strip_prefix("nameserver")?.split_whitespace().next()?.parse().ok())
+}
+
+fn table(stub: Ipv4Addr, upstream: Ipv4Addr) -> Vec<Op> {
+    let compare = |equal, data: &[u8]| Expr::Cmp { sreg: reg(0), equal, data: data.to_vec() };
+    let redirect = |protocol: i32| -> Rule {
+        let rest = vec![
+            Expr::Meta { dreg: reg(0), key: MetaKey::L4Proto },
+            compare(true, &[protocol as u8]),
+            Expr::Payload { dreg: reg(0), header: Header::Transport, offset: 2, len: 2 },
+            compare(true, &DNS_PORT),
+            Expr::Immediate { dreg: reg(0), data: upstream.octets().to_vec() },
+            Expr::Immediate { dreg: reg(1), data: DNS_PORT.to_vec() },
+            Expr::Dnat { family: Family::Ip, addr: reg(0), port: reg(1) },
+        ];
+        [destination_is(IpAddr::V4(stub), true), rest].concat()
+    };
+    let local = loopback(IpFamily::V4);
+    let masquerade = [source_in(local, true), destination_in(local, false), vec![Expr::Masquerade]].concat();
+    // `route_localnet` would otherwise open loopback-only services to neighbours and pods.
+    let drop_remote = |address: Rule| {
+        let remote = vec![Expr::Meta { dreg: reg(0), key: MetaKey::InName }, compare(false, b"lo\0")];
+        [address, remote, vec![Expr::Verdict(Verdict::Drop)]].concat()
+    };
+    let input = vec![established(), drop_remote(destination_in(local, true)), drop_remote(source_in(local, true))];
+    let chains = [
+        ("output", "nat", Hook::Output, -100, vec![redirect(libc::IPPROTO_UDP), redirect(libc::IPPROTO_TCP)]),
+        ("postrouting", "nat", Hook::Postrouting, 100, vec![masquerade]),
+        ("input", "filter", Hook::Input, 0, input),
+    ];
+    // Adding first lets the deletion succeed when there is no table.
+    let mut ops = vec![Op::AddTable, Op::DeleteTable, Op::AddTable];
+    for (name, kind, hook, priority, rules) in chains {
+        ops.push(Op::AddChain { name: name.to_owned(), base: Some(Base { kind, hook, priority }) });
+        ops.extend(rules.into_iter().map(|exprs| Op::AddRule { chain: name.to_owned(), exprs }));
+    }
+    ops
+}
