@@ -1,15 +1,20 @@
 //! Services and endpoint slices as the network room wants them. Pure.
 
 use crate::world::{Name, World};
+use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Service, ServicePort as DeclaredPort};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use raftsman_network::border::{Affinity, Endpoint, Protocol, ServiceEntry, ServicePort};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 const AFFINITY_SECONDS: u32 = 10_800;
 /// Services with one of these labels are not kube-proxy's, nor ours.
-const FOREIGN: [&str; 2] = ["service.kubernetes.io/service-proxy-name", "service.kubernetes.io/headless"];
+const FOREIGN: [&str; 2] = ["service.kubernetes.io/service-proxy-name", HEADLESS];
+/// Slices with this label are for DNS only.
+const HEADLESS: &str = "service.kubernetes.io/headless";
+/// The older form of `spec.loadBalancerSourceRanges`, which counts where that field is empty.
+const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 
 fn protocol(name: Option<&str>) -> Protocol {
     match name {
@@ -144,11 +149,40 @@ fn affinity(service: &Service) -> Affinity {
     Affinity::ClientIp(seconds.unwrap_or(AFFINITY_SECONDS))
 }
 
+/// The clients that may reach the load balancer's addresses. A range that does not parse admits nobody: left out, it could leave the
+/// list empty, which admits everybody.
+fn source_ranges(service: &Service) -> Vec<IpNet> {
+    let field = service.spec.iter().flat_map(|spec| spec.load_balancer_source_ranges.iter().flatten());
+    let mut texts: Vec<&str> = field.map(String::as_str).collect();
+    if texts.is_empty() {
+        let annotation = service.metadata.annotations.as_ref().and_then(|all| all.get(SOURCE_RANGES));
+        texts.extend(annotation.iter().flat_map(|text| text.split(',')).filter(|text| !text.trim().is_empty()));
+    }
+    let nobody = [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)].map(IpNet::from);
+    let parse = |text: &str| match text.trim().parse::<IpNet>() {
+        Ok(range) => vec![range],
+        Err(_) => {
+            let (namespace, name) = (service.metadata.namespace.as_deref(), service.metadata.name.as_deref());
+            tracing::warn!(
+                namespace,
+                service = name,
+                range = text,
+                "invalid source range of a load balancer; it admits no client"
+            );
+            nobody.to_vec()
+        }
+    };
+    texts.into_iter().flat_map(parse).collect()
+}
+
 /// One service as the node called `node` serves it; `None` if there is no such service.
 pub fn entry(world: &World, name: &Name, node: &str) -> Option<ServiceEntry> {
     let service = world.service(name)?;
     let spec = service.spec.as_ref()?;
-    let slices: Vec<Arc<EndpointSlice>> = world.slices(name).cloned().collect();
+    let headless = spec.cluster_ip.as_deref() == Some("None");
+    let for_dns_only = |slice: &EndpointSlice| slice.metadata.labels.iter().any(|labels| labels.contains_key(HEADLESS));
+    let slices: Vec<Arc<EndpointSlice>> =
+        world.slices(name).filter(|slice| headless || !for_dns_only(slice)).cloned().collect();
     let mut ips: Vec<&String> = spec.cluster_ips.iter().flatten().collect();
     ips.extend(spec.cluster_ip.iter().filter(|_| spec.cluster_ips.is_none()));
     let balanced = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
@@ -167,7 +201,7 @@ pub fn entry(world: &World, name: &Name, node: &str) -> Option<ServiceEntry> {
         })
     });
     let mut ports: Vec<ServicePort> = ports.collect();
-    if ports.is_empty() && spec.cluster_ip.as_deref() == Some("None") {
+    if ports.is_empty() && headless {
         // A headless service needs no ports; its endpoints have names all the same.
         let endpoints = unported(&slices, node);
         ports.push(ServicePort { name: String::new(), protocol: Protocol::Tcp, port: 0, node_port: None, endpoints });
@@ -178,12 +212,7 @@ pub fn entry(world: &World, name: &Name, node: &str) -> Option<ServiceEntry> {
         cluster_ips: addresses(ips),
         external_ips: addresses(spec.external_ips.iter().flatten()),
         balanced_ips: addresses(balanced),
-        sources: spec
-            .load_balancer_source_ranges
-            .iter()
-            .flatten()
-            .filter_map(|range| range.trim().parse().ok())
-            .collect(),
+        sources: source_ranges(service),
         external_name: spec.external_name.clone().filter(|_| spec.type_.as_deref() == Some("ExternalName")),
         affinity: affinity(service),
         internal_local: local(&spec.internal_traffic_policy),

@@ -219,3 +219,31 @@ fn clients_are_not_led_to_silent_machines_while_there_are_others() {
     assert_eq!(own.iter().filter(|end| !end.far).count(), 1, "a node knows its own");
     assert_eq!(world.delete("raftsman/silent", &(String::new(), "n2".to_owned())), [Change::Silence]);
 }
+
+#[test]
+fn a_slice_labelled_headless_serves_only_headless_services() {
+    let mut world = World::default();
+    let labels = json!({"kubernetes.io/service-name": "s", "service.kubernetes.io/headless": ""});
+    let slice = json!({"metadata": {"labels": labels}, "addressType": "IPv4", "ports": [{"port": 8080}],
+        "endpoints": [{"addresses": ["10.244.1.2"]}]});
+    put(&mut world, "discovery.k8s.io/endpointslices", "s-1", slice);
+    for (cluster_ip, expected) in [("10.96.0.5", &[][..]), ("None", &["10.244.1.2:8080"])] {
+        put(&mut world, "services", "s", json!({"spec": {"clusterIP": cluster_ip, "ports": [{"port": 80}]}}));
+        assert_eq!(ends(&entry(&world, &name("s"), "n1").unwrap(), 0), expected);
+    }
+}
+
+#[test]
+fn source_ranges_come_from_the_field_or_the_annotation_and_fail_closed() {
+    let sources = |field: Value, annotation: &str| {
+        let mut world = World::default();
+        let annotations = json!({"service.beta.kubernetes.io/load-balancer-source-ranges": annotation});
+        let service = json!({"metadata": {"annotations": annotations}, "spec": {"loadBalancerSourceRanges": field}});
+        put(&mut world, "services", "s", service);
+        format!("{:?}", entry(&world, &name("s"), "n1").unwrap().sources)
+    };
+    assert_eq!(sources(json!([]), " "), "[]");
+    assert_eq!(sources(json!([]), "192.0.2.0/24, 10.0.0.0/8"), "[192.0.2.0/24, 10.0.0.0/8]");
+    assert_eq!(sources(json!([" 10.0.0.0/8"]), "192.0.2.0/24"), "[10.0.0.0/8]");
+    assert_eq!(sources(json!([]), "the office"), "[0.0.0.0/32, ::/128]");
+}

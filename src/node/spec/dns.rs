@@ -25,15 +25,26 @@ struct Parts {
     options: Vec<String>,
 }
 
+impl Parts {
+    /// Adds `NAME` or `NAME:VALUE`, replacing an earlier option of that name.
+    fn set_option(&mut self, option: String) {
+        self.options.retain(|known| known.split(':').next() != option.split(':').next());
+        self.options.push(option);
+    }
+}
+
 /// What the host has, for a pod on its network.
 fn host(text: &str) -> Parts {
     let mut parts = Parts { servers: servers(text).map(str::to_owned).collect(), ..Parts::default() };
     for line in text.lines() {
         let mut words = line.split_whitespace();
-        let rest = |words: std::str::SplitWhitespace<'_>| words.map(str::to_owned).collect::<Vec<_>>();
         match words.next() {
-            Some("search" | "domain") => parts.searches = rest(words),
-            Some("options") => parts.options = rest(words),
+            Some("search" | "domain") => {
+                // systemd-resolved writes `search .` for none, with which musl resolves nothing.
+                let domains = words.map(|domain| domain.trim_end_matches('.')).filter(|domain| !domain.is_empty());
+                parts.searches = domains.map(str::to_owned).collect();
+            }
+            Some("options") => words.for_each(|option| parts.set_option(option.to_owned())),
             _ => {}
         }
     }
@@ -72,8 +83,7 @@ pub fn resolv_conf(pod: &Pod, resolver: &Resolver) -> String {
         parts.searches.extend(config.searches.iter().flatten().cloned());
         for option in config.options.iter().flatten() {
             let name = option.name.clone().unwrap_or_default();
-            parts.options.retain(|known| known.split(':').next() != Some(name.as_str()));
-            parts.options.push(match option.value.as_deref().filter(|value| !value.is_empty()) {
+            parts.set_option(match option.value.as_deref().filter(|value| !value.is_empty()) {
                 Some(value) => format!("{name}:{value}"),
                 None => name,
             });
@@ -106,4 +116,16 @@ fn render(parts: Parts) -> String {
         text.push_str(&format!("options {}\n", options.join(" ")));
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hosts_file_is_read_as_the_kubelet_reads_it() {
+        let text = "nameserver 192.0.2.1\nsearch .\noptions ndots:1 edns0\noptions ndots:2\n";
+        assert_eq!(render(host(text)), "nameserver 192.0.2.1\noptions edns0 ndots:2\n");
+        assert_eq!(render(host("search corp.example. . corp.example\n")), "search corp.example\n");
+    }
 }
