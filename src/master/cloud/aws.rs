@@ -7,6 +7,7 @@ use aws_sigv4::sign::v4;
 use ipnet::IpNet;
 use raftsman_api::config::AwsConfig;
 use roxmltree::{Document, Node};
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
@@ -61,7 +62,9 @@ impl Aws {
     fn signed(&self, uri: &str, body: &str) -> Result<Vec<(String, String)>, String> {
         let file = &self.config.credentials_file;
         let text = std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
-        let field = |name: &str| field(&text, name).ok_or_else(|| format!("{} has no {name}", file.display()));
+        let field = |name: &str| {
+            field(&text, name).ok_or_else(|| format!("the first profile of {} has no {name}", file.display()))
+        };
         let (id, secret) = (field("aws_access_key_id")?, field("aws_secret_access_key")?);
         let identity = Credentials::new(id, secret, field("aws_session_token").ok(), None, "file").into();
         let parameters = v4::SigningParams::builder()
@@ -80,13 +83,14 @@ impl Aws {
         Ok(headers.iter().map(|header| (header.name().to_owned(), header.value().to_owned())).collect())
     }
 
-    /// The network interfaces that have these addresses.
-    async fn interfaces(&self, addresses: &[IpAddr]) -> Result<HashMap<IpAddr, String>, String> {
+    /// The network interfaces of a VPC that have these addresses. Other VPCs of the account may use the same addresses.
+    async fn interfaces(&self, vpc: &str, addresses: &[IpAddr]) -> Result<HashMap<IpAddr, String>, String> {
         let mut found = HashMap::new();
         for (v4, filter) in [(true, "addresses.private-ip-address"), (false, "ipv6-addresses.ipv6-address")] {
             let family: Vec<&IpAddr> = addresses.iter().filter(|ip| ip.is_ipv4() == v4).collect();
             for some in family.chunks(AT_ONCE) {
-                let mut parameters = vec![("Filter.1.Name".to_owned(), filter.to_owned())];
+                let filters = [("Filter.1.Name", filter), ("Filter.2.Name", "vpc-id"), ("Filter.2.Value.1", vpc)];
+                let mut parameters = filters.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
                 let values = some.iter().zip(1..).map(|(ip, n)| (format!("Filter.1.Value.{n}"), ip.to_string()));
                 parameters.extend(values);
                 found.extend(interfaces(&self.ask("DescribeNetworkInterfaces", &parameters).await?)?);
@@ -97,25 +101,31 @@ impl Aws {
 
     async fn set_all(&self, routes: &[NodeRoute]) -> Result<Vec<Result<(), String>>, String> {
         let addresses: Vec<IpAddr> = routes.iter().map(|route| route.address).collect();
-        let interfaces = self.interfaces(&addresses).await?;
         let mut errors: BTreeMap<IpNet, String> = BTreeMap::new();
-        let mut wanted = Vec::new();
-        for route in routes {
-            match interfaces.get(&route.address) {
-                Some(interface) => wanted.push((route.pods, interface.clone())),
-                None => {
-                    let why = format!("no network interface in {} has address {}", self.config.region, route.address);
-                    errors.insert(route.pods, why);
+        let mut by_vpc: HashMap<String, HashMap<IpAddr, String>> = HashMap::new();
+        for table in self.tables().await? {
+            let interfaces = match by_vpc.entry(table.vpc.clone()) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(self.interfaces(&table.vpc, &addresses).await?),
+            };
+            let mut wanted = Vec::new();
+            for route in routes {
+                match interfaces.get(&route.address) {
+                    Some(interface) => wanted.push((route.pods, interface.clone())),
+                    None => {
+                        let Table { id, vpc, .. } = &table;
+                        let why =
+                            format!("no network interface in {vpc}, the VPC of {id}, has address {}", route.address);
+                        errors.insert(route.pods, why);
+                    }
                 }
             }
-        }
-        for (table, there) in self.tables().await? {
-            for change in changes(&there, &wanted) {
+            for change in changes(&table.routes, &wanted) {
                 let (action, pods, interface) = match change {
                     Change::Create(pods, interface) => ("CreateRoute", pods, interface),
                     Change::Replace(pods, interface) => ("ReplaceRoute", pods, interface),
                 };
-                let mut parameters = route(&table, &pods);
+                let mut parameters = route(&table.id, &pods);
                 parameters.push(("NetworkInterfaceId".to_owned(), interface));
                 if let Err(why) = self.ask(action, &parameters).await {
                     errors.insert(pods, why);
@@ -126,7 +136,7 @@ impl Aws {
     }
 
     /// The route tables, each with where ranges lead to.
-    async fn tables(&self) -> Result<Vec<(String, HashMap<IpNet, String>)>, String> {
+    async fn tables(&self) -> Result<Vec<Table>, String> {
         let ids = self.config.route_tables.iter().zip(1..).map(|(id, n)| (format!("RouteTableId.{n}"), id.clone()));
         tables(&self.ask("DescribeRouteTables", &ids.collect::<Vec<_>>()).await?)
     }
@@ -136,8 +146,8 @@ impl Aws {
         let mut done = Vec::new();
         for NodeRoute { pods, .. } in routes {
             let mut removed = Ok(());
-            for (table, _) in tables.iter().filter(|(_, there)| there.contains_key(pods)) {
-                removed = removed.and(self.ask("DeleteRoute", &route(table, pods)).await.map(drop));
+            for table in tables.iter().filter(|table| table.routes.contains_key(pods)) {
+                removed = removed.and(self.ask("DeleteRoute", &route(&table.id, pods)).await.map(drop));
             }
             done.push(removed);
         }
@@ -175,9 +185,12 @@ fn route(table: &str, pods: &IpNet) -> Vec<(String, String)> {
     vec![("RouteTableId".to_owned(), table.to_owned()), (range.to_owned(), pods.to_string())]
 }
 
-/// A field of the first profile of a credentials file.
+/// A field of the first profile of a credentials file. Another profile's session token would invalidate its keys.
 fn field(text: &str, name: &str) -> Option<String> {
-    let fields = text.lines().filter_map(|line| line.split_once('='));
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines = lines.filter(|line| !line.starts_with(['#', ';']));
+    let profile = lines.skip_while(|line| !line.contains('=')).take_while(|line| !line.starts_with('['));
+    let fields = profile.filter_map(|line| line.split_once('='));
     fields.filter(|(key, _)| key.trim() == name).map(|(_, value)| value.trim().to_owned()).next()
 }
 
@@ -207,8 +220,13 @@ fn interfaces(answer: &str) -> Result<HashMap<IpAddr, String>, String> {
     Ok(found)
 }
 
-/// A route table's id, and what leads where by it.
-type Table = (String, HashMap<IpNet, String>);
+/// A route table.
+struct Table {
+    id: String,
+    vpc: String,
+    /// Destinations and their network interfaces; empty for other targets.
+    routes: HashMap<IpNet, String>,
+}
 
 fn tables(answer: &str) -> Result<Vec<Table>, String> {
     let document = parse(answer)?;
@@ -217,7 +235,8 @@ fn tables(answer: &str) -> Result<Vec<Table>, String> {
             let range = text(route, "destinationCidrBlock").or_else(|| text(route, "destinationIpv6CidrBlock"))?;
             Some((range.parse().ok()?, text(route, "networkInterfaceId").unwrap_or_default().to_owned()))
         });
-        Some((text(table, "routeTableId")?.to_owned(), routes.collect()))
+        let (id, vpc) = (text(table, "routeTableId")?, text(table, "vpcId").unwrap_or_default());
+        Some(Table { id: id.to_owned(), vpc: vpc.to_owned(), routes: routes.collect() })
     });
     Ok(tables.collect())
 }

@@ -40,7 +40,13 @@ impl Ec2 {
                         "<item><networkInterfaceId>{id}</networkInterfaceId><{list}><item><{name}>{ip}</{name}></item></{list}></item>"
                     )
                 });
-                (200, wrapped("DescribeNetworkInterfaces", "networkInterfaceSet", &items.collect::<String>()))
+                let mut items: String = items.collect();
+                // Another VPC of the account uses the same addresses.
+                let filter = |name: &str| asked.get(name).map(String::as_str);
+                if (filter("Filter.2.Name"), filter("Filter.2.Value.1")) != (Some("vpc-id"), Some("vpc-1")) {
+                    items = format!("{items}{}", items.replace("eni-", "eni-of-other-vpc-"));
+                }
+                (200, wrapped("DescribeNetworkInterfaces", "networkInterfaceSet", &items))
             }
             ("DescribeRouteTables", _) => {
                 let routes = self.routes.iter().map(|(range, to)| {
@@ -51,8 +57,9 @@ impl Ec2 {
                 let local =
                     "<item><destinationCidrBlock>10.0.0.0/16</destinationCidrBlock><gatewayId>local</gatewayId></item>";
                 let id = &asked["RouteTableId.1"];
-                let table =
-                    format!("<item><routeTableId>{id}</routeTableId><routeSet>{local}{routes}</routeSet></item>");
+                let table = format!(
+                    "<item><routeTableId>{id}</routeTableId><vpcId>vpc-1</vpcId><routeSet>{local}{routes}</routeSet></item>"
+                );
                 (200, wrapped("DescribeRouteTables", "routeTableSet", &table))
             }
             ("CreateRoute", Some(_)) if known => refused("RouteAlreadyExists", "The route exists"),
@@ -168,8 +175,21 @@ async fn a_refusal_is_told_in_the_clouds_words() {
     let (_, aws) = cloud(dir.path(), &CREDENTIALS.replace("AKID", "OTHER")).await;
     let one = [route(1, "10.244.1.0/24", "10.0.0.1")];
     let why = aws.set(&one).await.remove(0).unwrap_err();
-    assert!(why.contains("AuthFailure: who?") && why.starts_with("DescribeNetworkInterfaces at http://"), "{why}");
+    assert!(why.contains("AuthFailure: who?") && why.starts_with("DescribeRouteTables at http://"), "{why}");
     std::fs::write(dir.path().join("credentials"), "[default]\n").unwrap();
     let why = aws.set(&one).await.remove(0).unwrap_err();
     assert!(why.ends_with("credentials has no aws_access_key_id"), "{why}");
+}
+
+#[tokio::test]
+async fn fields_of_different_profiles_are_not_mixed() {
+    let dir = tempfile::tempdir().unwrap();
+    let saved = format!("\u{feff}# aws_access_key_id = OLD\n\n{CREDENTIALS}[other]\naws_access_key_id = OTHER\n");
+    let (_, aws) = cloud(dir.path(), &saved.replace('\n', "\r\n")).await;
+    let one = [route(1, "10.244.1.0/24", "10.0.0.1")];
+    aws.set(&one).await.remove(0).unwrap();
+    // The mock insists on the session token, which now belongs to the second profile.
+    let split = CREDENTIALS.replace("aws_session_token", "[other]\naws_session_token");
+    std::fs::write(dir.path().join("credentials"), split).unwrap();
+    assert!(aws.set(&one).await.remove(0).unwrap_err().contains("AuthFailure"));
 }
