@@ -1,7 +1,8 @@
 //! Addresses that Services of type LoadBalancer have, and who carries them.
 //!
 //! Each is reserved by a key of its own, put in the transaction that names the address in its Service's status and deleted with it.
-//! The reservation also says which node carries the address: the leader chooses it, and every node is told.
+//! The reservation also says which node carries the address: the leader chooses it, and every node is told. Services that share
+//! an address name it in their status without a reservation of their own.
 
 use crate::value::At;
 use k8s_openapi::api::core::v1::Service;
@@ -19,6 +20,9 @@ pub const CLASS: &str = "raftsman.io/load-balancer";
 pub const ADDRESSES_ANNOTATION: &str = "raftsman.io/load-balancer-ips";
 /// On a Service: the pool that its addresses are to be from.
 pub const POOL_ANNOTATION: &str = "raftsman.io/load-balancer-pool";
+/// On a Service: those of a namespace with the same value share their addresses. Charts set MetalLB's names.
+pub const SHARING_ANNOTATIONS: [&str; 3] =
+    ["raftsman.io/load-balancer-sharing-key", "metallb.io/allow-shared-ip", "metallb.universe.tf/allow-shared-ip"];
 /// On a Node: its agent can carry addresses of load balancers.
 pub const CARRIES_ANNOTATION: &str = "raftsman.io/carries-addresses";
 /// Label of nodes that carry none, as upstream has it.
@@ -51,6 +55,11 @@ fn is_ours(kind: &str, class: &str) -> bool {
 pub fn gives(service: &Service) -> bool {
     let text = |field: &Option<String>| field.clone().unwrap_or_default();
     service.spec.as_ref().is_some_and(|spec| is_ours(&text(&spec.type_), &text(&spec.load_balancer_class)))
+}
+
+/// The key under which a Service shares its addresses, given a lookup of its annotations.
+pub fn sharing_key<'a>(annotation: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
+    SHARING_ANNOTATIONS.into_iter().filter_map(annotation).find(|key| !key.is_empty())
 }
 
 /// The addresses that a Service's status names, of one that gets them here.

@@ -203,6 +203,21 @@ async fn a_load_balancers_address_has_one_service_and_goes_with_its_type() {
     let a = value(&f.api.modify(&f.caller, &target("services", "a"), plain).await.unwrap());
     assert_eq!((&a["status"]["loadBalancer"], held("192.0.2.200")), (&json!({}), false));
     give("b", "192.0.2.200").await.unwrap();
+    // Services with a sharing key may name it too, and leave the reservation alone when they go.
+    for name in ["c", "d"] {
+        let mut sharing = service(name, json!({ "type": "LoadBalancer" }));
+        sharing["metadata"]["annotations"] = json!({ "raftsman.io/load-balancer-sharing-key": "dns" });
+        f.create("services", sharing).await.unwrap();
+        give(name, "192.0.2.200").await.unwrap();
+    }
+    let unshared = |old: &Value| {
+        let mut new = old.clone();
+        new["metadata"]["annotations"] = json!({});
+        Some(new)
+    };
+    f.api.modify(&f.caller, &target("services", "c"), unshared).await.unwrap();
+    f.api.delete(&f.caller, &target("services", "c"), &DeleteOptions::default()).await.unwrap();
+    assert!(held("192.0.2.200"));
     f.api.delete(&f.caller, &target("services", "b"), &DeleteOptions::default()).await.unwrap();
     assert!(!held("192.0.2.200"));
 }

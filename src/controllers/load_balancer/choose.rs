@@ -1,5 +1,6 @@
 //! Which addresses a Service is given.
 
+use super::sharing;
 use crate::objects::{self, NODES};
 use crate::{Key, WorkKey};
 use k8s_openapi::api::core::v1::{Node, Service};
@@ -8,6 +9,9 @@ use raftsman_api::load_balancer::{ADDRESSES_ANNOTATION, POOL_ANNOTATION, RESERVA
 use raftsman_state::{Resource, Table, View};
 use std::collections::HashSet;
 use std::net::IpAddr;
+
+/// Allowance for shared addresses that are between two reservations.
+const HANDOVERS: u128 = 64;
 
 /// What there is to choose from, for one Service.
 pub(super) struct Room<'a> {
@@ -40,6 +44,24 @@ impl Room<'_> {
         self.holder(ip).is_some_and(|held| held.is_of(self.key.namespace(), self.key.name()))
     }
 
+    /// Whether another Service has reserved the address.
+    pub fn is_foreign(&self, ip: IpAddr) -> bool {
+        self.holder(ip).is_some() && !self.is_own(ip)
+    }
+
+    /// Why the Service may not use an address that it has not reserved, if there is a reason.
+    fn check(&self, service: &Service, ip: IpAddr) -> Result<(), String> {
+        match self.holder(ip) {
+            Some(_) if self.is_own(ip) => Ok(()),
+            holder => sharing::check(self.view, service, ip, holder.as_ref()),
+        }
+    }
+
+    /// Whether the Service may go on using an address that its status names.
+    fn may_keep(&self, service: &Service, ip: IpAddr) -> bool {
+        self.is_own(ip) || (sharing::key(service).is_some() && self.check(service, ip).is_ok())
+    }
+
     /// An address for each of its families; `named` are those that its status names now.
     pub fn choose(&self, service: &Service, named: &[&str]) -> Chosen {
         let spec = service.spec.as_ref();
@@ -51,11 +73,11 @@ impl Room<'_> {
         let (mut given, mut reasons) = (Vec::new(), Vec::new());
         let wish = match Wish::of(service) {
             Ok(wish) => wish,
-            Err(why) => return Chosen { given: self.kept(&named), missing: Some(why) },
+            Err(why) => return Chosen { given: self.kept(service, &named), missing: Some(why) },
         };
         for ipv4 in families {
-            let held = named.iter().copied().find(|ip| ip.is_ipv4() == ipv4 && self.is_own(*ip));
-            match self.one(ipv4, &wish, held) {
+            let held = named.iter().copied().find(|ip| ip.is_ipv4() == ipv4 && self.may_keep(service, *ip));
+            match self.one(service, ipv4, &wish, held) {
                 Ok(ip) => given.push(ip),
                 Err(why) => {
                     // What it has serves on until there is what it wants.
@@ -68,11 +90,11 @@ impl Room<'_> {
         Chosen { given, missing }
     }
 
-    fn kept(&self, named: &[IpAddr]) -> Vec<IpAddr> {
-        named.iter().copied().filter(|ip| self.is_own(*ip)).collect()
+    fn kept(&self, service: &Service, named: &[IpAddr]) -> Vec<IpAddr> {
+        named.iter().copied().filter(|ip| self.may_keep(service, *ip)).collect()
     }
 
-    fn one(&self, ipv4: bool, wish: &Wish<'_>, held: Option<IpAddr>) -> Result<IpAddr, String> {
+    fn one(&self, service: &Service, ipv4: bool, wish: &Wish<'_>, held: Option<IpAddr>) -> Result<IpAddr, String> {
         let family = family(ipv4);
         let pools: Vec<&AddressPool> = match wish.pool {
             Some(name) => self.config.pools.iter().filter(|pool| pool.name == name).collect(),
@@ -82,12 +104,10 @@ impl Room<'_> {
             pools.iter().flat_map(|pool| &pool.addresses).filter(|range| range.is_ipv4() == ipv4).collect();
         let of = |ip: IpAddr| ranges.iter().any(|range| range.contains(ip));
         if let Some(ip) = wish.addresses.iter().copied().find(|ip| ip.is_ipv4() == ipv4) {
-            return match self.holder(ip) {
-                Some(held) if !self.is_own(ip) => {
-                    Err(format!("address {ip} is service {}/{}'s", held.namespace, held.service))
-                }
-                _ if of(ip) => Ok(ip),
-                _ => Err(format!("no pool of this cluster has the address {ip} (network.loadBalancer.pools)")),
+            self.check(service, ip)?;
+            return match of(ip) {
+                true => Ok(ip),
+                false => Err(format!("no pool of this cluster has the address {ip} (network.loadBalancer.pools)")),
             };
         }
         if let Some(held) = held.filter(|held| of(*held) || ranges.is_empty() && wish.pool.is_none()) {
@@ -102,25 +122,29 @@ impl Room<'_> {
                 ),
             });
         }
-        self.free(&ranges).ok_or_else(|| {
+        let shared =
+            sharing::addresses(self.view, service).into_iter().find(|ip| of(*ip) && self.check(service, *ip).is_ok());
+        shared.or_else(|| self.free(service, &ranges)).ok_or_else(|| {
             let ranges: Vec<String> = ranges.iter().map(ToString::to_string).collect();
             format!("all {family} addresses of {} are taken", ranges.join(", "))
         })
     }
 
     /// A free address, the same again for a Service that is made anew. No more are looked at than are taken.
-    fn free(&self, ranges: &[&AddressRange]) -> Option<IpAddr> {
+    fn free(&self, service: &Service, ranges: &[&AddressRange]) -> Option<IpAddr> {
         let nodes = self.view.list(&NODES, None).filter_map(|node| objects::decode::<Node>(node));
         let nodes: HashSet<IpAddr> = nodes.flat_map(|node| addresses(&node)).collect();
         let reserved = self.view.table(&Resource::from(RESERVATIONS)).map_or(0, Table::len);
-        let tries = u128::try_from(nodes.len().saturating_add(reserved)).ok()?.saturating_add(1);
-        let start = u128::from(objects::hash(&[self.key.namespace(), self.key.name()]));
+        let tries = u128::try_from(nodes.len().saturating_add(reserved)).ok()?.saturating_add(HANDOVERS + 1);
+        // Services with one sharing key that are planned at the same time choose the same address.
+        let start =
+            u128::from(objects::hash(&[self.key.namespace(), sharing::key(service).unwrap_or(self.key.name())]));
         ranges.iter().find_map(|range| {
             let size = range.size();
             let places = (0..tries.min(size)).map(|step| (start % size + step) % size);
             places
                 .filter_map(|place| range.nth(place))
-                .find(|ip| !nodes.contains(ip) && self.holder(*ip).is_none_or(|_| self.is_own(*ip)))
+                .find(|ip| !nodes.contains(ip) && !self.is_foreign(*ip) && self.check(service, *ip).is_ok())
         })
     }
 }

@@ -4,6 +4,7 @@
 //! leader to say, not for this controller.
 
 mod choose;
+mod sharing;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,11 @@ fn ours(object: &Arc<Object>) -> Option<Arc<Service>> {
     objects::decode::<Service>(object).filter(|service| load_balancer::gives(service) && !object.meta.deleting)
 }
 
+/// Whether it is a Service with a sharing key.
+fn shares(object: &Object) -> bool {
+    objects::decode::<Service>(object).is_some_and(|service| sharing::key(&service).is_some())
+}
+
 /// The addresses that its status names.
 fn named(service: &Service) -> Vec<&str> {
     let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
@@ -45,11 +51,23 @@ impl Controller for LoadBalancers {
     fn wants(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *SERVICES {
-            return if !change.deleted && ours(&change.object).is_some() { vec![key.clone()] } else { Vec::new() };
+            let mut keys =
+                if !change.deleted && ours(&change.object).is_some() { vec![key.clone()] } else { Vec::new() };
+            if change.previous.iter().chain([&change.object]).any(|object| shares(object)) {
+                // Its ports or its key may decide what the others can share.
+                let others = view.list(&SERVICES, Some(key.namespace())).filter(|object| shares(object));
+                keys.extend(others.map(|object| object.key.clone()).filter(|other| other != key));
+            }
+            return keys;
         }
         if change.deleted && key.resource == Resource::from(RESERVATIONS) {
-            // Who waits may have it.
-            let waits = |object: &&Arc<Object>| ours(object).is_some_and(|service| named(&service).is_empty());
+            // A Service that shared the address reserves it now; failing that, one that waits may have it.
+            let waits = |object: &&Arc<Object>| {
+                ours(object).is_some_and(|service| {
+                    let named = named(&service);
+                    named.is_empty() || (shares(object) && named.contains(&key.name()))
+                })
+            };
             return view.list(&SERVICES, None).filter(waits).map(|object| object.key.clone()).collect();
         }
         Vec::new()
@@ -73,17 +91,34 @@ impl Controller for LoadBalancers {
             plan.push(subject.event(false, "SyncLoadBalancerFailed", message));
         }
         let texts: Vec<String> = given.iter().map(IpAddr::to_string).collect();
-        if given.is_empty() || texts == named && given.iter().all(|ip| room.is_own(*ip)) {
+        let status = |ingress: Value| json!({ "status": { "loadBalancer": { "ingress": ingress } } });
+        let withdraw = Action::patch_status(&object, status(Value::Null));
+        if given.is_empty() {
+            if named.iter().filter_map(|ip| ip.parse().ok()).any(|ip| room.is_foreign(ip)) {
+                plan.chain(vec![withdraw]);
+            }
             return plan;
         }
-        let points: Vec<Value> = texts.iter().map(|ip| json!({ "ip": ip, "ipMode": "VIP" })).collect();
-        let status = |balancer: Value| json!({ "status": { "loadBalancer": balancer } });
-        let told = subject.event(true, "EnsuredLoadBalancer", format!("Ensured load balancer: {}", texts.join(", ")));
-        if texts == named {
+        // On a shared address only the Service's own ports are its. Dropping that list is also the change of status that reserves the
+        // address when its holder has gone, so it is never withdrawn in between.
+        let shared: Vec<bool> = given.iter().map(|ip| room.is_foreign(*ip)).collect();
+        let points = texts.iter().zip(&shared).map(|(ip, shared)| match shared {
+            true => json!({ "ip": ip, "ipMode": "VIP", "ports": sharing::port_statuses(&service) }),
+            false => json!({ "ip": ip, "ipMode": "VIP" }),
+        });
+        let points: Vec<Value> = points.collect();
+        let current =
+            service.status.iter().flat_map(|status| &status.load_balancer).flat_map(|it| it.ingress.iter().flatten());
+        let same_ports = current.zip(&points).all(|(current, wanted)| json!(current.ports) == wanted["ports"]);
+        if texts != named {
+            let message = format!("Ensured load balancer: {}", texts.join(", "));
+            let told = subject.event(true, "EnsuredLoadBalancer", message);
+            plan.chain(vec![Action::patch_status(&object, status(points.into())), told]);
+        } else if !same_ports {
+            plan.chain(vec![Action::patch_status(&object, status(points.into()))]);
+        } else if !given.iter().zip(shared).all(|(ip, shared)| shared || room.is_own(*ip)) {
             // Named before this cluster had it to give: only a change of the status reserves it.
-            plan.chain(vec![Action::patch_status(&object, status(json!({ "ingress": null })))]);
-        } else {
-            plan.chain(vec![Action::patch_status(&object, status(json!({ "ingress": points }))), told]);
+            plan.chain(vec![withdraw]);
         }
         plan
     }

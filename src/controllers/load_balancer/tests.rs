@@ -34,7 +34,11 @@ fn step(cluster: &mut Cluster, controller: &LoadBalancers, key: &Key) -> (Vec<St
     let held = cluster.json(key);
     let points = held["status"]["loadBalancer"]["ingress"].as_array().cloned().unwrap_or_default();
     let ips: Vec<String> = points.iter().map(|point| point["ip"].as_str().unwrap().to_owned()).collect();
-    ips.iter().for_each(|ip| reserve(cluster, ip, key.name()));
+    for ip in &ips {
+        if cluster.view().get(&Key::new(&Resource::from(RESERVATIONS), "", ip)).is_none() {
+            reserve(cluster, ip, key.name());
+        }
+    }
     (ips, plan.to_string())
 }
 
@@ -105,4 +109,75 @@ fn without_pools_a_service_waits_and_says_why_and_others_are_left_alone() {
     let foreign = service(&mut cluster, "b", json!({}), json!({"loadBalancerClass": "example.com/x"}));
     assert_eq!(none.all(&cluster.view()), [key]);
     assert!(none.plan(&cluster.view(), &foreign, &cluster.now()).is_empty());
+}
+
+fn sharing(key: &str) -> Value {
+    json!({ "raftsman.io/load-balancer-sharing-key": key })
+}
+
+fn port(protocol: &str, port: u16) -> Value {
+    json!({ "ports": [{ "protocol": protocol, "port": port }] })
+}
+
+#[test]
+fn tcp_and_udp_services_share_an_address_that_outlives_its_first_holder() {
+    let (mut cluster, pool) = (Cluster::default(), controller(r#"["192.0.2.1"]"#));
+    let tcp = service(&mut cluster, "tcp", sharing("dns"), port("TCP", 53));
+    let udp = service(&mut cluster, "udp", json!({ "metallb.io/allow-shared-ip": "dns" }), port("UDP", 53));
+    let waiting = service(&mut cluster, "waiting", json!({}), json!({}));
+    for key in [&tcp, &udp] {
+        assert_eq!(step(&mut cluster, &pool, key).0, ["192.0.2.1"]);
+    }
+    for key in [&tcp, &udp] {
+        assert!(pool.plan(&cluster.view(), key, &cluster.now()).is_empty());
+    }
+    let reservation = Key::new(&Resource::from(RESERVATIONS), "", "192.0.2.1");
+    let before = cluster.view().revision();
+    cluster.remove(&tcp);
+    cluster.remove(&reservation);
+    let view = cluster.view();
+    let change = view.changes_after(&reservation.resource, before).unwrap().next().unwrap().clone();
+    assert!(pool.wants(&change, &view).contains(&udp));
+    assert!(step(&mut cluster, &pool, &waiting).0.is_empty(), "the address is still in use");
+    let status = cluster.json(&udp)["status"].clone();
+    assert_eq!(step(&mut cluster, &pool, &udp).0, ["192.0.2.1"]);
+    assert_ne!(cluster.json(&udp)["status"], status, "only a change of the status reserves it");
+    assert!(pool.plan(&cluster.view(), &udp, &cluster.now()).is_empty());
+}
+
+#[test]
+fn an_address_is_shared_only_by_consent_and_without_conflicts() {
+    let (mut cluster, pool) = (Cluster::default(), controller(r#"["192.0.2.1"]"#));
+    let tcp = service(&mut cluster, "tcp", sharing("dns"), port("TCP", 53));
+    let udp = service(&mut cluster, "udp", sharing("dns"), port("UDP", 53));
+    for key in [&tcp, &udp] {
+        step(&mut cluster, &pool, key);
+    }
+    let local = json!({ "externalTrafficPolicy": "Local" });
+    for (namespace, annotations, mut spec, expected) in [
+        ("x", json!({}), port("TCP", 80), "with the same annotation"),
+        ("x", sharing("web"), port("TCP", 80), "with the same annotation"),
+        ("y", sharing("dns"), port("TCP", 80), "of one namespace"),
+        ("x", sharing("dns"), port("TCP", 53), "x/tcp's, and both Services use TCP port 53"),
+        ("x", sharing("dns"), port("UDP", 53), "x/udp's, and both Services use UDP port 53"),
+        ("x", sharing("dns"), local, "externalTrafficPolicy"),
+    ] {
+        (spec["type"], spec["loadBalancerIP"]) = (json!("LoadBalancer"), json!("192.0.2.1"));
+        let metadata = json!({ "name": "new", "namespace": namespace, "annotations": annotations });
+        let key = cluster
+            .put(json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec }))
+            .key
+            .clone();
+        let (ips, told) = step(&mut cluster, &pool, &key);
+        assert!(ips.is_empty() && told.contains(expected), "{expected}: {told}");
+        cluster.remove(&key);
+    }
+    // The holder withdraws its consent.
+    let before = cluster.view().revision();
+    cluster.edit(&tcp, |service| service["metadata"]["annotations"] = json!({}));
+    let view = cluster.view();
+    let change = view.changes_after(&tcp.resource, before).unwrap().next().unwrap().clone();
+    assert!(pool.wants(&change, &view).contains(&udp));
+    assert!(step(&mut cluster, &pool, &udp).0.is_empty());
+    assert_eq!(step(&mut cluster, &pool, &tcp).0, ["192.0.2.1"]);
 }

@@ -4,7 +4,8 @@
 use crate::config::ApiConfig;
 use crate::unique::hidden;
 use crate::write::Target;
-use raftsman_api::load_balancer::{RESERVATIONS, Reservation, addresses};
+use raftsman_api::load_balancer::{RESERVATIONS, Reservation, addresses, sharing_key};
+use raftsman_api::meta;
 use raftsman_api::status::Cause;
 use raftsman_state::{Compare, Key, Op, Resource, View};
 use serde_json::{Value, json};
@@ -30,12 +31,17 @@ pub(super) fn allocate(
     view: &View,
     config: &ApiConfig,
     target: &Target,
+    old: Option<&Value>,
     service: &Value,
 ) -> Result<Vec<(Compare, Op)>, Cause> {
     let mut reserved = Vec::new();
+    let named_before = old.map(addresses).unwrap_or_default();
+    let shares = sharing_key(|name| meta::annotation(service, name)).is_some();
     for (index, ip) in addresses(service).into_iter().enumerate() {
         match holder(view, ip) {
             Some(held) if held.is_of(&target.namespace, &target.name) => {}
+            // The controller checks keys and ports, and withdraws the address from a Service that an edit has made unfit to share.
+            Some(held) if named_before.contains(&ip) || (shares && held.namespace == *target.namespace) => {}
             Some(Reservation { namespace, service, .. }) => {
                 let field = format!("status.loadBalancer.ingress[{index}].ip");
                 return Err(Cause::invalid(field, ip.to_string(), format!("service {namespace}/{service} has it")));

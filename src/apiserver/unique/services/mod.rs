@@ -82,7 +82,7 @@ pub(super) fn allocate(
         reserved.extend(addresses::allocate(view, config, target, old, service, moment)?);
     }
     reserved.extend(ports::allocate(view, config, target, old, service)?.into());
-    reserved.extend(balanced::allocate(view, config, target, service)?.into());
+    reserved.extend(balanced::allocate(view, config, target, old, service)?.into());
     Ok(reserved)
 }
 
