@@ -27,6 +27,7 @@ mod garbage;
 mod hands;
 mod heartbeats;
 mod history;
+mod ingress_class;
 mod job;
 mod job_ttl;
 mod lane;

@@ -14,6 +14,7 @@ use crate::event_ttl::EventTtl;
 use crate::first_objects::FirstObjects;
 use crate::flow_control::FlowControl;
 use crate::garbage::Garbage;
+use crate::ingress_class::IngressClasses;
 use crate::job::Jobs;
 use crate::job_ttl::JobTtl;
 use crate::load_balancer::LoadBalancers;
@@ -102,6 +103,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(EphemeralClaims),
         Arc::new(DeviceClaims),
         Arc::new(LoadBalancers { config: settings.load_balancer }),
+        Arc::new(IngressClasses),
         Arc::new(endpoints),
         Arc::new(slices),
         Arc::new(EndpointSliceMirroring),
@@ -167,6 +169,7 @@ mod tests {
         let without_numbers = [
             "customresourcedefinition-controller",
             "first-objects-controller",
+            "ingress-class-controller",
             "serviceaccount-token-controller",
             "validatingadmissionpolicy-status-controller",
         ];

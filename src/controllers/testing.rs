@@ -45,6 +45,8 @@ fn resource(object: &Value) -> Resource {
     let plural = match object.text("kind") {
         "Endpoints" => "endpoints".to_owned(),
         "IPAddress" => "ipaddresses".to_owned(),
+        "Ingress" => "ingresses".to_owned(),
+        "IngressClass" => "ingressclasses".to_owned(),
         "StorageClass" => "storageclasses".to_owned(),
         "DeviceClass" => "deviceclasses".to_owned(),
         "CSIStorageCapacity" => "csistoragecapacities".to_owned(),
