@@ -30,6 +30,9 @@ rules:
 - apiGroups: [""]
   resources: [services, namespaces, secrets]
   verbs: [list, watch]
+- apiGroups: [""]
+  resources: [events]
+  verbs: [create]
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [list, watch]
@@ -116,6 +119,7 @@ spec:
           capabilities: { drop: [ALL] }
 ---
 # The Gateway API's kinds, as far as they are served here. Upstream's own definitions do as well: leave these out where they are.
+# Fields that raftsman does not support are declared too, so that they are not pruned and the gateway can report them in the status.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -142,10 +146,10 @@ spec:
           spec:
             type: object
             required: [controllerName]
-            x-kubernetes-preserve-unknown-fields: true
             properties:
               controllerName: { type: string, minLength: 1, maxLength: 253, description: Whose Gateways of this class are. }
               description: { type: string, maxLength: 64 }
+              parametersRef: { type: object, x-kubernetes-preserve-unknown-fields: true }
           status: { type: object, x-kubernetes-preserve-unknown-fields: true }
 ---
 apiVersion: apiextensions.k8s.io/v1
@@ -175,9 +179,21 @@ spec:
           spec:
             type: object
             required: [gatewayClassName, listeners]
-            x-kubernetes-preserve-unknown-fields: true
             properties:
               gatewayClassName: { type: string, minLength: 1, maxLength: 253 }
+              addresses:
+                type: array
+                maxItems: 16
+                items: { type: object, properties: { type: { type: string }, value: { type: string, maxLength: 253 } } }
+              tls:
+                type: object
+                properties:
+                  frontend: { type: object, x-kubernetes-preserve-unknown-fields: true }
+                  backend: { type: object, x-kubernetes-preserve-unknown-fields: true }
+              infrastructure: { type: object, x-kubernetes-preserve-unknown-fields: true }
+              allowedListeners: { type: object, x-kubernetes-preserve-unknown-fields: true }
+              backendTLS: { type: object, x-kubernetes-preserve-unknown-fields: true }
+              defaultScope: { type: string }
               listeners:
                 type: array
                 minItems: 1
@@ -187,14 +203,47 @@ spec:
                 items:
                   type: object
                   required: [name, port, protocol]
-                  x-kubernetes-preserve-unknown-fields: true
                   properties:
                     name: { type: string, minLength: 1, maxLength: 253 }
                     hostname: { type: string, minLength: 1, maxLength: 253, description: 'The hosts: one, or *.DOMAIN; without it, all.' }
                     port: { type: integer, format: int32, minimum: 1, maximum: 65535 }
                     protocol: { type: string, minLength: 1, maxLength: 255, description: HTTP or HTTPS. }
-                    tls: { type: object, x-kubernetes-preserve-unknown-fields: true }
-                    allowedRoutes: { type: object, x-kubernetes-preserve-unknown-fields: true }
+                    tls:
+                      type: object
+                      properties:
+                        mode: { type: string }
+                        certificateRefs:
+                          type: array
+                          maxItems: 64
+                          items:
+                            type: object
+                            required: [name]
+                            properties: { group: { type: string }, kind: { type: string }, namespace: { type: string }, name: { type: string } }
+                        options: { type: object, additionalProperties: { type: string } }
+                        frontendValidation: { type: object, x-kubernetes-preserve-unknown-fields: true }
+                    allowedRoutes:
+                      type: object
+                      properties:
+                        kinds:
+                          type: array
+                          items: { type: object, required: [kind], properties: { group: { type: string }, kind: { type: string } } }
+                        namespaces:
+                          type: object
+                          properties:
+                            from: { type: string }
+                            selector:
+                              type: object
+                              properties:
+                                matchLabels: { type: object, additionalProperties: { type: string } }
+                                matchExpressions:
+                                  type: array
+                                  items:
+                                    type: object
+                                    required: [key, operator]
+                                    properties:
+                                      key: { type: string }
+                                      operator: { type: string }
+                                      values: { type: array, items: { type: string } }
           status: { type: object, x-kubernetes-preserve-unknown-fields: true }
 ---
 apiVersion: apiextensions.k8s.io/v1
@@ -221,7 +270,6 @@ spec:
         properties:
           spec:
             type: object
-            x-kubernetes-preserve-unknown-fields: true
             properties:
               parentRefs:
                 type: array
@@ -229,8 +277,9 @@ spec:
                 items:
                   type: object
                   required: [name]
-                  x-kubernetes-preserve-unknown-fields: true
                   properties:
+                    group: { type: string }
+                    kind: { type: string }
                     name: { type: string, minLength: 1, maxLength: 253 }
                     namespace: { type: string, minLength: 1, maxLength: 63 }
                     sectionName: { type: string, minLength: 1, maxLength: 253, description: One listener of the Gateway. }
@@ -241,28 +290,85 @@ spec:
                 maxItems: 16
                 items:
                   type: object
-                  x-kubernetes-preserve-unknown-fields: true
                   properties:
-                    matches: { type: array, maxItems: 64, items: { type: object, x-kubernetes-preserve-unknown-fields: true } }
-                    filters:
+                    name: { type: string }
+                    matches:
+                      type: array
+                      maxItems: 64
+                      items:
+                        type: object
+                        properties:
+                          path: { type: object, properties: { type: { type: string }, value: { type: string } } }
+                          method: { type: string }
+                          headers: &value-matches
+                            type: array
+                            items:
+                              type: object
+                              required: [name]
+                              properties: { type: { type: string }, name: { type: string }, value: { type: string } }
+                          queryParams: *value-matches
+                    filters: &filters
                       type: array
                       maxItems: 16
                       items:
                         type: object
                         required: [type]
-                        x-kubernetes-preserve-unknown-fields: true
-                        properties: { type: { type: string } }
+                        properties:
+                          type: { type: string }
+                          requestHeaderModifier: &header-modifier
+                            type: object
+                            properties:
+                              set: &headers
+                                type: array
+                                items: { type: object, required: [name], properties: { name: { type: string }, value: { type: string } } }
+                              add: *headers
+                              remove: { type: array, items: { type: string } }
+                          responseHeaderModifier: *header-modifier
+                          requestRedirect:
+                            type: object
+                            properties:
+                              scheme: { type: string }
+                              hostname: { type: string }
+                              port: { type: integer, format: int32, minimum: 1, maximum: 65535 }
+                              statusCode: { type: integer }
+                              path: &path-modifier
+                                type: object
+                                properties: { type: { type: string }, replaceFullPath: { type: string }, replacePrefixMatch: { type: string } }
+                          urlRewrite: { type: object, properties: { hostname: { type: string }, path: *path-modifier } }
+                          requestMirror:
+                            type: object
+                            properties:
+                              backendRef:
+                                type: object
+                                required: [name]
+                                properties:
+                                  group: { type: string }
+                                  kind: { type: string }
+                                  namespace: { type: string }
+                                  name: { type: string }
+                                  port: { type: integer, format: int32, minimum: 1, maximum: 65535 }
+                              percent: { type: integer }
+                              fraction: { type: object, x-kubernetes-preserve-unknown-fields: true }
+                          cors: { type: object, x-kubernetes-preserve-unknown-fields: true }
+                          externalAuth: { type: object, x-kubernetes-preserve-unknown-fields: true }
+                          extensionRef: { type: object, x-kubernetes-preserve-unknown-fields: true }
                     backendRefs:
                       type: array
                       maxItems: 16
                       items:
                         type: object
                         required: [name]
-                        x-kubernetes-preserve-unknown-fields: true
                         properties:
+                          group: { type: string }
+                          kind: { type: string }
+                          namespace: { type: string }
                           name: { type: string, minLength: 1, maxLength: 253 }
                           port: { type: integer, format: int32, minimum: 1, maximum: 65535 }
                           weight: { type: integer, format: int32, minimum: 0, maximum: 1000000 }
+                          filters: *filters
+                    timeouts: { type: object, properties: { request: { type: string }, backendRequest: { type: string } } }
+                    retry: { type: object, x-kubernetes-preserve-unknown-fields: true }
+                    sessionPersistence: { type: object, x-kubernetes-preserve-unknown-fields: true }
           status: { type: object, x-kubernetes-preserve-unknown-fields: true }
 ---
 apiVersion: apiextensions.k8s.io/v1

@@ -162,6 +162,46 @@ mod tests {
         );
     }
 
+    /// A schema that keeps unknown fields lets `match:` pass for `matches:`. One that lacks a field prunes it without a word.
+    #[test]
+    fn the_crds_reject_misspelled_fields_and_keep_those_that_restrict_access() {
+        use serde::Deserialize as _;
+        use serde_json::Value;
+        let objects = serde_yaml::Deserializer::from_str(MANIFEST).map(|object| Value::deserialize(object).unwrap());
+        let crds: Vec<Value> = objects.filter(|object| object["kind"] == "CustomResourceDefinition").collect();
+        let is_kept = |kind: &str, path: &str| {
+            let crd = crds.iter().find(|crd| crd["spec"]["names"]["kind"] == kind).unwrap();
+            let mut schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+            for field in path.split('.') {
+                schema = schema.get("items").unwrap_or(schema);
+                if schema["x-kubernetes-preserve-unknown-fields"] == true {
+                    return true;
+                }
+                schema = &schema["properties"][field];
+            }
+            !schema.is_null()
+        };
+        for (kind, field, misspelled) in [
+            ("HTTPRoute", "spec.hostnames", "spec.hostname"),
+            ("HTTPRoute", "spec.parentRefs.sectionName", "spec.parentRefs.section"),
+            ("HTTPRoute", "spec.rules.matches", "spec.rules.match"),
+            ("HTTPRoute", "spec.rules.matches.headers", "spec.rules.matches.header"),
+            ("HTTPRoute", "spec.rules.matches.path.value", "spec.rules.matches.path.prefix"),
+            ("HTTPRoute", "spec.rules.filters.extensionRef", "spec.rules.filter"),
+            ("HTTPRoute", "spec.rules.backendRefs.filters.externalAuth", "spec.rules.backendRefs.filter"),
+            ("Gateway", "spec.addresses.value", "spec.address"),
+            ("Gateway", "spec.tls.frontend.default.validation", "spec.tls.frontends"),
+            ("Gateway", "spec.listeners.tls.frontendValidation", "spec.listeners.host"),
+            (
+                "Gateway",
+                "spec.listeners.allowedRoutes.namespaces.selector.matchLabels",
+                "spec.listeners.allowedRoutes.namespaces.selector.labels",
+            ),
+        ] {
+            assert!(is_kept(kind, field) && !is_kept(kind, misspelled), "{kind} {field}");
+        }
+    }
+
     #[test]
     fn ports_may_be_others_than_those_that_clients_see() {
         assert_eq!("80:8080".parse(), Ok(Ports { seen: 80, own: 8080 }));

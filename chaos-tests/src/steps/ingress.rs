@@ -60,6 +60,14 @@ spec:
   - host: {HOST}
     http: {{paths: [{{path: /, pathType: Prefix, backend: {{service: {{name: shop, port: {{name: http}}}}}}}}]}}
 ---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {{name: admin, annotations: {{nginx.ingress.kubernetes.io/auth-type: basic}}}}
+spec:
+  rules:
+  - host: {HOST}
+    http: {{paths: [{{path: /admin, pathType: Prefix, backend: {{service: {{name: shop, port: {{name: http}}}}}}}}]}}
+---
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata: {{name: shop}}
@@ -111,6 +119,9 @@ pub fn serves(c: &Cluster, _: &mut Figures) -> Result<()> {
     let by_route = ask(&address, authority.path(), "http://route.example.com/route/")?;
     ensure!(by_route == "shop", "the HTTPRoute answers {by_route:?}");
     c.k("wait --for=condition=Programmed gateway/shop --timeout=30s")?;
+    c.wait("an Event says why the restricted Ingress is closed", PATIENCE, || {
+        Ok(c.k("get events --field-selector reason=AccessControlUnsupported")?.contains("auth-type"))
+    })?;
 
     let (stop, asked) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
     let failed: Arc<Mutex<Vec<String>>> = Arc::default();
@@ -141,6 +152,6 @@ pub fn serves(c: &Cluster, _: &mut Figures) -> Result<()> {
     let (asked, failed) = (asked.load(Ordering::Relaxed), failed.lock());
     ensure!(failed.is_empty(), "{} of {asked} requests failed, the first: {}", failed.len(), failed.join("\n"));
     ensure!(asked > CLIENTS, "nobody asked");
-    c.k("delete httproute/shop gateway/shop ingress/shop service/shop deployment/shop secret/shop --timeout=60s")?;
+    c.k("delete httproute/shop gateway/shop ingress/shop ingress/admin service/shop deployment/shop secret/shop --timeout=60s")?;
     c.kubectl_with(&["delete", "--timeout=60s", "-f", "-"], &objects)?.ok().map(drop)
 }

@@ -32,6 +32,13 @@ pub fn backend(world: &World, service: Name, port: PortName<'_>) -> Option<Backe
     Some(Backend { service, port: u16::try_from(found.port).ok()?, protocol })
 }
 
+/// Whether a Service is an alias of a DNS name. The proxy does not follow those: they would let anybody who may create a Service
+/// publish whatever the proxy's pods can reach, in any namespace.
+pub fn is_external_name(world: &World, service: &Name) -> bool {
+    let spec = world.services.get(service).and_then(|service| service.spec.as_ref());
+    spec.is_some_and(|spec| spec.type_.as_deref() == Some("ExternalName"))
+}
+
 fn ports(service: &Service) -> &[ServicePort] {
     service.spec.as_ref().and_then(|spec| spec.ports.as_deref()).unwrap_or_default()
 }

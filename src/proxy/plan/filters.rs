@@ -11,7 +11,7 @@ use regex::{Regex, RegexBuilder};
 pub const MOST_PATTERN: usize = 1 << 20;
 
 /// A pattern for a whole text.
-fn pattern(text: &str) -> Result<Regex, String> {
+pub fn pattern(text: &str) -> Result<Regex, String> {
     let whole = RegexBuilder::new(&format!("^(?:{text})$")).size_limit(MOST_PATTERN).build();
     whole.map_err(|error| format!("the regular expression {text:?} cannot be used: {error}"))
 }

@@ -1,6 +1,6 @@
 //! Gateways: their listeners, and what their status says.
 
-use crate::plan::gateway_api::{GROUP, Gateway, Listener, RouteNamespaces};
+use crate::plan::gateway_api::{GROUP, Gateway, GatewayAddress, Listener, RouteNamespaces};
 use crate::plan::grants::may_refer;
 use crate::plan::hosts::HostPattern;
 use crate::plan::status::{Address, Condition, StatusChange, conditions};
@@ -9,6 +9,7 @@ use crate::plan::world::{Name, Settings, World, created};
 use raftsman_api::selector::Selector;
 use rustls::sign::CertifiedKey;
 use serde_json::{Value, json};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Where the API serves these objects.
@@ -26,6 +27,10 @@ pub struct FoundListener<'a> {
     pub host: HostPattern,
     /// Whether it can be served at all.
     accepted: Result<(), Problem>,
+    /// It asks for client certificates.
+    validates_clients: bool,
+    /// Its Gateway has the addresses that it asks for.
+    has_addresses: bool,
     /// An earlier one has the same port and hosts.
     conflict: bool,
     /// Its certificates.
@@ -41,6 +46,15 @@ pub struct FoundListener<'a> {
 impl FoundListener<'_> {
     /// Requests come by it.
     pub fn is_served(&self) -> bool {
+        self.is_valid() && self.has_addresses
+    }
+
+    /// Its hosts are taken from the Gateway's less specific listeners.
+    pub fn holds_its_hosts(&self) -> bool {
+        self.is_served() || self.validates_clients
+    }
+
+    fn is_valid(&self) -> bool {
         self.accepted.is_ok() && !self.conflict && self.resolved.is_ok()
     }
 }
@@ -54,10 +68,12 @@ pub struct FoundGateway<'a> {
     pub gateway: &'a Gateway,
     /// Its listeners.
     pub listeners: Vec<FoundListener<'a>>,
+    /// Why `spec.addresses` cannot be honoured. It is then not served: the proxy's address may be more public than the one it wants.
+    address_problem: Option<Problem>,
 }
 
-/// Those of this proxy's classes, the oldest first.
-pub fn find<'a>(world: &'a World, settings: &Settings) -> Vec<FoundGateway<'a>> {
+/// Those of this proxy's classes, the oldest first. `addresses` are the proxy's.
+pub fn find<'a>(world: &'a World, settings: &Settings, addresses: &[Address]) -> Vec<FoundGateway<'a>> {
     let is_ours = |gateway: &Gateway| {
         let class = world.gateway_classes.get(&Name::new("", &gateway.spec.gateway_class_name));
         class.is_some_and(|class| class.spec.controller_name == settings.gateway_controller)
@@ -65,19 +81,64 @@ pub fn find<'a>(world: &'a World, settings: &Settings) -> Vec<FoundGateway<'a>> 
     let mut found: Vec<_> = world.gateways.iter().filter(|(_, gateway)| is_ours(gateway)).collect();
     found.sort_by_key(|(name, gateway)| (created(&gateway.metadata), *name));
     let whole = |(name, gateway): (&'a Name, &'a Arc<Gateway>)| {
+        let address_problem = gateway.spec.addresses.iter().find_map(|wanted| check_address(wanted, addresses).err());
         let mut listeners: Vec<FoundListener<'a>> = Vec::new();
         for listener in &gateway.spec.listeners {
-            let mut found = inspect(world, settings, name, listener);
+            let mut found = inspect(world, settings, name, &gateway.spec.tls, listener);
+            found.has_addresses = address_problem.is_none();
             found.conflict =
                 listeners.iter().any(|other| other.listener.port == listener.port && other.host == found.host);
             listeners.push(found);
         }
-        FoundGateway { name, gateway, listeners }
+        FoundGateway { name, gateway, listeners, address_problem }
     };
     found.into_iter().map(whole).collect()
 }
 
-fn inspect<'a>(world: &World, settings: &Settings, gateway: &Name, listener: &'a Listener) -> FoundListener<'a> {
+/// All Gateways share the addresses of the proxy's Service.
+fn check_address(wanted: &GatewayAddress, addresses: &[Address]) -> Result<(), Problem> {
+    let GatewayAddress { kind, value } = wanted;
+    let kind = kind.as_deref().unwrap_or("IPAddress");
+    if !matches!(kind, "IPAddress" | "Hostname") {
+        return Err((
+            "UnsupportedAddress",
+            format!("spec.addresses: type {kind} is not supported; use IPAddress or Hostname"),
+        ));
+    }
+    let fits = |address: &Address| match address {
+        Address::Ip(ip) => kind == "IPAddress" && (value.is_empty() || ip.parse::<IpAddr>() == value.parse()),
+        Address::Hostname(name) => kind == "Hostname" && (value.is_empty() || name.eq_ignore_ascii_case(value)),
+    };
+    if addresses.iter().any(fits) {
+        return Ok(());
+    }
+    let message = format!(
+        "spec.addresses: the proxy's Service, whose addresses all Gateways share, has no {kind} {value:?}; give it that address, or \
+         remove the entry"
+    );
+    Err((if value.is_empty() { "AddressNotAssigned" } else { "AddressNotUsable" }, message))
+}
+
+/// Whether a listener asks for client certificates. `tls` is its Gateway's, where an entry for the port overrides the default.
+fn validates_clients(tls: &Value, listener: &Listener) -> bool {
+    let frontend = &tls["frontend"];
+    let for_port = frontend["perPort"].as_array().into_iter().flatten().find(|entry| entry["port"] == listener.port);
+    let config = for_port.map_or(&frontend["default"], |entry| &entry["tls"]);
+    // Any other shape is not understood, and fails closed.
+    let has_content = |config: &Value| !config.is_null() && *config != json!({});
+    let unknown = frontend.as_object().is_some_and(|all| all.keys().any(|key| key != "default" && key != "perPort"));
+    let on_listener = listener.tls.as_ref().is_some_and(|tls| tls.frontend_validation.is_some());
+    listener.protocol == "HTTPS" && (has_content(config) || unknown || on_listener)
+}
+
+fn inspect<'a>(
+    world: &World,
+    settings: &Settings,
+    gateway: &Name,
+    tls: &Value,
+    listener: &'a Listener,
+) -> FoundListener<'a> {
+    let validates_clients = validates_clients(tls, listener);
     let ports = match listener.protocol.as_str() {
         "HTTP" => Some(&settings.plain),
         "HTTPS" => Some(&settings.tls),
@@ -90,6 +151,11 @@ fn inspect<'a>(world: &World, settings: &Settings, gateway: &Name, listener: &'a
             let message = format!("for {} there is port {} here", listener.protocol, ports.join(" or "));
             Err(("PortUnavailable", message))
         }
+        Some(_) if validates_clients => Err((
+            "UnsupportedValue",
+            "validation of client certificates (spec.tls.frontend) is not supported, so this listener is not served"
+                .to_owned(),
+        )),
         Some(_) => Ok(()),
     };
     let kinds = listener.allowed_routes.as_ref().map(|allowed| allowed.kinds.as_slice()).unwrap_or_default();
@@ -100,6 +166,8 @@ fn inspect<'a>(world: &World, settings: &Settings, gateway: &Name, listener: &'a
         listener,
         host: HostPattern::parse(listener.hostname.as_deref().unwrap_or_default()),
         accepted,
+        validates_clients,
+        has_addresses: true,
         conflict: false,
         resolved: if listener.protocol == "HTTPS" { certificates(world, gateway, listener) } else { Ok(Vec::new()) },
         other_kinds: !kinds.iter().all(is_http),
@@ -137,9 +205,10 @@ fn certificates(world: &World, gateway: &Name, listener: &Listener) -> Result<Ve
 impl FoundGateway<'_> {
     /// Listeners and certificates go into the table; `index` is this Gateway's number there.
     pub fn plan(&self, index: usize, draft: &mut Draft) {
-        for found in self.listeners.iter().filter(|found| found.is_served()) {
+        // The hosts of a listener that wants client certificates must not fall through to a wildcard listener.
+        for found in self.listeners.iter().filter(|found| found.holds_its_hosts()) {
             draft.close(found.listener.port, &found.host, index);
-            for key in found.resolved.iter().flatten() {
+            for key in found.resolved.iter().flatten().filter(|_| found.is_served()) {
                 draft.certificate(found.listener.port, &found.host, key);
             }
         }
@@ -163,16 +232,38 @@ impl FoundGateway<'_> {
             }
     }
 
+    /// The fields that are accepted and have no effect.
+    fn ignored_fields(&self) -> Vec<String> {
+        let spec = &self.gateway.spec;
+        let mut fields: Vec<String> = spec.other.keys().map(|field| format!("spec.{field}")).collect();
+        fields.extend(spec.tls.get("backend").map(|_| "spec.tls.backend".to_owned()));
+        let with_options =
+            spec.listeners.iter().filter(|listener| listener.tls.as_ref().is_some_and(|tls| !tls.options.is_empty()));
+        fields.extend(with_options.map(|listener| format!("tls.options of listener {}", listener.name)));
+        fields
+    }
+
     /// What is to be said of it.
     pub fn status(&self, addresses: &[Address], now: jiff::Timestamp) -> StatusChange {
         let generation = self.gateway.metadata.generation;
         let old = &self.gateway.status;
-        let all_fine = self.listeners.iter().all(FoundListener::is_served);
-        let programmed = match addresses {
-            [] => Condition::no("Programmed", "AddressNotAssigned", "the proxy's Service has no address yet"),
-            _ => Condition::yes("Programmed", "Programmed"),
+        let all_valid = self.listeners.iter().all(FoundListener::is_valid);
+        let none_valid = !self.listeners.iter().any(FoundListener::is_valid);
+        let programmed = match &self.address_problem {
+            Some(("UnsupportedAddress", message)) => Condition::no("Programmed", "Invalid", message.clone()),
+            Some((reason, message)) => Condition::no("Programmed", reason, message.clone()),
+            None if none_valid => Condition::no("Programmed", "Invalid", "no listener is served: see status.listeners"),
+            None if addresses.is_empty() => {
+                Condition::no("Programmed", "AddressNotAssigned", "the proxy's Service has no address yet")
+            }
+            None => Condition::yes("Programmed", "Programmed"),
         };
-        let accepted = Condition::yes("Accepted", if all_fine { "Accepted" } else { "ListenersNotValid" });
+        let accepted = match &self.address_problem {
+            Some((reason @ "UnsupportedAddress", message)) => Condition::no("Accepted", reason, message.clone()),
+            _ => Condition::yes("Accepted", if all_valid { "Accepted" } else { "ListenersNotValid" })
+                .ignoring(&self.ignored_fields()),
+        };
+        let addresses = if self.address_problem.is_some() { &[] } else { addresses };
         let listeners: Vec<Value> = self.listeners.iter().map(|found| found.status(old, generation, now)).collect();
         let addresses = addresses.iter().map(|address| match address {
             Address::Ip(ip) => json!({ "type": "IPAddress", "value": ip }),

@@ -3,6 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// The API's group.
 pub const GROUP: &str = "gateway.networking.k8s.io";
@@ -25,6 +26,9 @@ pub struct GatewayClass {
 pub struct GatewayClassSpec {
     /// Whose it is.
     pub controller_name: String,
+    /// Not supported.
+    #[serde(default)]
+    pub parameters_ref: Option<Value>,
 }
 
 /// Where requests come in.
@@ -48,6 +52,26 @@ pub struct GatewaySpec {
     /// Its listeners.
     #[serde(default)]
     pub listeners: Vec<Listener>,
+    /// The addresses that it must have.
+    #[serde(default)]
+    pub addresses: Vec<GatewayAddress>,
+    /// `frontend` asks for client certificates, `backend` names one for backends. Neither is supported.
+    #[serde(default)]
+    pub tls: Value,
+    /// Fields without an effect here, such as `infrastructure`.
+    #[serde(flatten)]
+    pub other: BTreeMap<String, Value>,
+}
+
+/// An entry of `spec.addresses`.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct GatewayAddress {
+    /// `IPAddress` if absent.
+    #[serde(rename = "type")]
+    pub kind: Option<String>,
+    /// Empty: any address of that type.
+    pub value: String,
 }
 
 /// One listener.
@@ -81,6 +105,12 @@ pub struct ListenerTls {
     /// Secrets.
     #[serde(default)]
     pub certificate_refs: Vec<ObjectReference>,
+    /// Asks for client certificates, in releases before `spec.tls.frontend`. Not supported.
+    #[serde(default)]
+    pub frontend_validation: Option<Value>,
+    /// Settings for particular implementations. Not supported.
+    #[serde(default)]
+    pub options: BTreeMap<String, Value>,
 }
 
 /// Which routes may use a listener.
@@ -168,6 +198,9 @@ pub struct HttpRouteRule {
     pub backend_refs: Vec<BackendRef>,
     /// How long it may take.
     pub timeouts: Option<Timeouts>,
+    /// Fields that are not read here, misspelled ones too if the CRD lets them through.
+    #[serde(flatten)]
+    pub other: BTreeMap<String, Value>,
 }
 
 /// Limits of a rule, as durations (`10s`).
@@ -192,6 +225,9 @@ pub struct HttpRouteMatch {
     pub query_params: Vec<ValueMatch>,
     /// The method.
     pub method: Option<String>,
+    /// Unknown fields, if the CRD lets them through.
+    #[serde(flatten)]
+    pub other: BTreeMap<String, Value>,
 }
 
 /// A path, header or query parameter.

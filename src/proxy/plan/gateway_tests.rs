@@ -212,3 +212,83 @@ fn what_is_said_already_is_not_written_again() {
     let again = Plan::of(&world, &settings(), later).statuses;
     assert!(again.is_empty(), "{again:?}");
 }
+
+fn gateway_status(plan: &Plan) -> &Value {
+    &plan.statuses.iter().find(|change| change.plural == "gateways").unwrap().status
+}
+
+const TO_WEB: &str = "  rules: [{ backendRefs: [{ name: web, port: 1 }] }]";
+
+#[test]
+fn a_listener_that_wants_client_certificates_is_not_served() {
+    let with = |gateway_tls: &str, listener_tls: &str| {
+        let gateway = format!(
+            "
+kind: Secret
+metadata: {{ name: x, namespace: default }}
+---
+kind: Gateway
+metadata: {{ name: gate, namespace: default }}
+spec:
+  gatewayClassName: ours
+  tls: {{ {gateway_tls} }}
+  listeners:
+  - {{ name: admin, port: 443, protocol: HTTPS, hostname: admin.com, tls: {{ certificateRefs: [{{ name: x }}], {listener_tls} }} }}
+  - {{ name: any, port: 443, protocol: HTTPS, tls: {{ certificateRefs: [{{ name: x }}] }} }}
+  - {{ name: http, port: 80, protocol: HTTP }}
+---
+"
+        );
+        let hosts = format!("  hostnames: [admin.com, '*.com']\n{TO_WEB}");
+        let plan = plan(&format!("{GIVEN}{gateway}{}", route("a", &hosts)));
+        assert_eq!(ask(&plan, "other.com/"), "1");
+        let accepted = said(&gateway_status(&plan)["listeners"][0]["conditions"], "Accepted");
+        format!("{:?} {accepted}", ["admin.com/", "other.com/"].map(|request| ask_at(&plan, 443, request)))
+    };
+    let validation = "{ validation: { caCertificateRefs: [{ kind: ConfigMap, name: ca }] } }";
+    assert_eq!(with("", ""), r#"["1", "1"] Accepted"#);
+    assert_eq!(with(&format!("frontend: {{ default: {validation} }}"), ""), r#"["", ""] !UnsupportedValue"#);
+    let per_port = |default: &str, tls: &str| {
+        format!("frontend: {{ default: {default}, perPort: [{{ port: 443, tls: {tls} }}] }}")
+    };
+    assert_eq!(with(&per_port("{}", validation), ""), r#"["", ""] !UnsupportedValue"#);
+    assert_eq!(with(&per_port(validation, "{}"), ""), r#"["1", "1"] Accepted"#);
+    assert_eq!(with("", "frontendValidation: {}"), r#"["", "1"] !UnsupportedValue"#);
+}
+
+#[test]
+fn a_gateway_is_served_only_at_the_address_it_asks_for() {
+    for (address, served, accepted, programmed) in [
+        ("{ value: 192.0.2.1 }", "1", "Accepted", "Programmed"),
+        ("{ type: IPAddress }", "1", "Accepted", "Programmed"),
+        ("{ value: 10.0.0.1 }", "", "Accepted", "!AddressNotUsable"),
+        ("{ type: NamedAddress, value: inner }", "", "!UnsupportedAddress", "!Invalid"),
+    ] {
+        let gateway = GATEWAY.replace("  listeners:", &format!("  addresses: [{address}]\n  listeners:"));
+        let plan = plan(&format!("{GIVEN}{gateway}{}", route("a", TO_WEB)));
+        let conditions = &gateway_status(&plan)["conditions"];
+        let found = [ask(&plan, "x/"), said(conditions, "Accepted"), said(conditions, "Programmed")];
+        assert_eq!(found, [served, accepted, programmed], "{address}");
+    }
+}
+
+#[test]
+fn a_misspelled_field_closes_its_rule_and_an_ignored_one_is_named() {
+    let with = |fields: &str| {
+        planned(&route("a", &format!("  rules: [{{ {fields}, backendRefs: [{{ name: web, port: 1 }}] }}]")))
+    };
+    for fields in ["match: [{ path: { value: /public } }]", "matches: [{ paths: { value: /public } }]"] {
+        let plan = with(fields);
+        assert_eq!([ask(&plan, "x/admin"), route_said(&plan, "Accepted")], ["-", "!UnsupportedValue"], "{fields}");
+    }
+    let plan = with("name: all, retry: { attempts: 2 }");
+    assert_eq!(ask(&plan, "x/"), "1");
+    let status = &plan.statuses.iter().find(|change| change.plural == "httproutes").unwrap().status;
+    assert!(status.to_string().contains("ignored: spec.rules[0].retry"), "{status}");
+}
+
+#[test]
+fn a_parent_of_another_group_is_not_ours() {
+    let route = route("a", TO_WEB).replace("{ name: gate }", "{ name: gate, group: networking.istio.io }");
+    assert_eq!(ask(&planned(&route), "x/"), "");
+}

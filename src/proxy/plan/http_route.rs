@@ -1,9 +1,9 @@
 //! HTTPRoutes: to which listeners they belong, their rules, and what their status says.
 
-use crate::plan::backends::{PortName, backend};
+use crate::plan::backends::{PortName, backend, is_external_name};
 use crate::plan::filters::{self, Filters};
 use crate::plan::gateway::{API, FoundGateway, Problem};
-use crate::plan::gateway_api::{HttpRoute, HttpRouteMatch, HttpRouteRule, ObjectReference};
+use crate::plan::gateway_api::{GROUP, HttpRoute, HttpRouteMatch, HttpRouteRule, ObjectReference};
 use crate::plan::grants::may_refer;
 use crate::plan::hosts::HostPattern;
 use crate::plan::paths::{PathMatch, Rule};
@@ -16,6 +16,9 @@ use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Fields of a rule that the Gateway API has, and without which the rule can safely be served.
+const IGNORED_FIELDS: [&str; 2] = ["retry", "sessionPersistence"];
 
 /// A place where a route is reached: port, hosts and Gateway.
 struct Place {
@@ -59,6 +62,9 @@ fn attach(
     parent: &ObjectReference,
     places: &mut Vec<Place>,
 ) -> Option<Result<(), Problem>> {
+    if parent.group.as_deref().is_some_and(|group| group != GROUP) {
+        return None;
+    }
     let namespace = parent.namespace.as_deref().unwrap_or(&name.namespace);
     let wanted = Name::new(namespace, &parent.name);
     let (index, gateway) = gateways
@@ -94,8 +100,10 @@ fn attach(
         attached = true;
         if found.is_served() {
             // A listener for fewer hosts takes them from this one.
-            let others =
-                gateway.listeners.iter().filter(|other| other.is_served() && other.listener.port == listener.port);
+            let others = gateway
+                .listeners
+                .iter()
+                .filter(|other| other.holds_its_hosts() && other.listener.port == listener.port);
             let narrower: Vec<&HostPattern> = others
                 .map(|other| &other.host)
                 .filter(|other| **other != found.host && found.host.covers(other))
@@ -146,7 +154,7 @@ impl Rules<'_> {
 
     /// Adds a rule. One whose filters are not understood answers with an error, for it must not be served without them.
     fn rule(&mut self, index: usize, rule: &HttpRouteRule) -> Result<(), String> {
-        let read = Filters::read(&rule.filters);
+        let read = check_fields(rule).and_then(|()| Filters::read(&rule.filters));
         let (filters, problem) = match read {
             Ok(filters) => (filters, None),
             Err(why) => (Filters::default(), Some(why)),
@@ -163,6 +171,7 @@ impl Rules<'_> {
         let mirrors = filters.mirrors.iter().filter_map(|mirror| self.resolve(mirror)).collect();
         let route = self.draft.route(Route {
             name: format!("HTTPRoute {}", self.name),
+            denied: false,
             redirect: filters.redirect,
             rewrite: filters.rewrite,
             request_headers: filters.request_headers,
@@ -224,6 +233,11 @@ impl Rules<'_> {
             self.problems.push(("RefNotPermitted", format!("no ReferenceGrant there allows Service {service}")));
             return None;
         }
+        if is_external_name(self.world, &service) {
+            let message = format!("Service {service} is of type ExternalName, which is not supported");
+            self.problems.push(("InvalidKind", message));
+            return None;
+        }
         let port = reference.port.unwrap_or(0);
         let found = backend(self.world, service.clone(), PortName::Number(port.into()));
         if found.is_none() {
@@ -231,6 +245,21 @@ impl Rules<'_> {
         }
         found.map(|found| self.draft.backend(found))
     }
+}
+
+/// A rule without its misspelled `match:` or `filter:` would serve more than its author meant.
+fn check_fields(rule: &HttpRouteRule) -> Result<(), String> {
+    let in_rule = rule.other.keys().filter(|field| *field != "name" && !IGNORED_FIELDS.contains(&field.as_str()));
+    let mut unknown = in_rule.chain(rule.matches.iter().flat_map(|wanted| wanted.other.keys()));
+    unknown.next().map_or(Ok(()), |field| Err(format!("unknown field {field:?}")))
+}
+
+fn ignored_fields(route: &HttpRoute) -> Vec<String> {
+    let of_rule = |(index, rule): (usize, &HttpRouteRule)| {
+        let present = IGNORED_FIELDS.iter().filter(|field| rule.other.contains_key(**field));
+        present.map(|field| format!("spec.rules[{index}].{field}")).collect::<Vec<_>>()
+    };
+    route.spec.rules.iter().enumerate().flat_map(of_rule).collect()
 }
 
 /// Zero means none.
@@ -262,7 +291,7 @@ fn status(
         let accepted = match (accepted, &found.unsupported) {
             (Err((reason, message)), _) => Condition::no("Accepted", reason, message.clone()),
             (Ok(()), Some((message, true))) => Condition::no("Accepted", "UnsupportedValue", message.clone()),
-            (Ok(()), _) => Condition::yes("Accepted", "Accepted"),
+            (Ok(()), _) => Condition::yes("Accepted", "Accepted").ignoring(&ignored_fields(route)),
         };
         let mut new = vec![accepted, resolved.clone()];
         if let Some((message, false)) = &found.unsupported {

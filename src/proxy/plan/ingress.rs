@@ -1,12 +1,14 @@
 //! Ingresses: which are served here, by which rules, and what their status says.
 
-use crate::plan::backends::{PortName, backend};
+use crate::plan::annotations::Unsupported;
+use crate::plan::backends::{PortName, backend, is_external_name};
 use crate::plan::hosts::HostPattern;
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::route::{Route, Weighted};
-use crate::plan::table::{Draft, Entry, Rank};
+use crate::plan::table::{Backend, Draft, Entry, Rank};
 use crate::plan::world::{Name, Settings, World, created};
+use crate::plan::{Warning, filters};
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressTLS};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -40,13 +42,18 @@ fn is_served(world: &World, settings: &Settings, ingress: &Ingress) -> bool {
     })
 }
 
-/// Puts the rules and certificates of all into the table.
-pub fn plan(world: &World, settings: &Settings, draft: &mut Draft) {
+/// Puts the rules and certificates of all into the table. Returns their problems.
+pub fn plan(world: &World, settings: &Settings, draft: &mut Draft) -> Vec<Warning> {
+    let mut warnings = Vec::new();
     for (name, ingress) in served(world, settings) {
-        let mut planner = Planner { world, settings, draft: &mut *draft, name, ingress };
+        let mut planner =
+            Planner { world, settings, draft: &mut *draft, name, ingress, denied: false, warnings: Vec::new() };
+        planner.annotations();
         planner.rules();
         planner.certificates();
+        warnings.append(&mut planner.warnings);
     }
+    warnings
 }
 
 struct Planner<'a> {
@@ -55,9 +62,36 @@ struct Planner<'a> {
     draft: &'a mut Draft,
     name: &'a Name,
     ingress: &'a Ingress,
+    /// Its routes refuse every request. They stay in the table, or a catch-all rule would get their requests.
+    denied: bool,
+    warnings: Vec<Warning>,
 }
 
 impl Planner<'_> {
+    fn warn(&mut self, reason: &'static str, message: String) {
+        let warning = Warning { ingress: self.name.clone(), uid: self.ingress.metadata.uid.clone(), reason, message };
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    fn annotations(&mut self) {
+        let Unsupported { restricting, ignored } = Unsupported::find(self.ingress.metadata.annotations.as_ref());
+        self.denied = !restricting.is_empty();
+        if self.denied {
+            let message = format!(
+                "All requests get 403, because these annotations restrict access and are not supported: {}. Use an ingress class \
+                 that supports them, or remove them to serve everybody",
+                restricting.join(", ")
+            );
+            self.warn("AccessControlUnsupported", message);
+        }
+        if !ignored.is_empty() {
+            let message = format!("These annotations are not supported and have no effect: {}", ignored.join(", "));
+            self.warn("AnnotationIgnored", message);
+        }
+    }
+
     fn rules(&mut self) {
         let ingress = self.ingress;
         let Some(spec) = &ingress.spec else { return };
@@ -69,6 +103,9 @@ impl Planner<'_> {
             for (number, path) in paths {
                 let route = self.route(&path.backend);
                 self.add(host, &path_match(path), route, (index, number), false);
+                if let Some(pattern) = as_nginx_regex(path).filter(|_| self.denied) {
+                    self.add(host, &pattern, route, (index, number), false);
+                }
             }
         }
         if let Some(default) = &spec.default_backend {
@@ -81,15 +118,30 @@ impl Planner<'_> {
         }
     }
 
+    fn resolve(&self, to: &IngressBackend) -> Result<Backend, String> {
+        let wanted = to.service.as_ref().ok_or("Resource backends are not supported")?;
+        let service = Name::new(&self.name.namespace, &wanted.name);
+        if is_external_name(self.world, &service) {
+            return Err(format!("Service {service} is of type ExternalName, which is not supported"));
+        }
+        if !self.world.services.contains_key(&service) {
+            return Err(format!("Service {service} does not exist"));
+        }
+        let port = wanted.port.clone().unwrap_or_default();
+        let number = port.number.unwrap_or(0);
+        let found =
+            backend(self.world, service.clone(), port.name.as_deref().map_or(PortName::Number(number), PortName::Name));
+        found
+            .ok_or_else(|| format!("Service {service} has no port {}", port.name.unwrap_or_else(|| number.to_string())))
+    }
+
     fn route(&mut self, to: &IngressBackend) -> usize {
-        let found = to.service.as_ref().and_then(|service| {
-            let port = service.port.as_ref()?;
-            let port = port.name.as_deref().map_or(PortName::Number(port.number.unwrap_or(0)), PortName::Name);
-            backend(self.world, Name::new(&self.name.namespace, &service.name), port)
-        });
-        let backend = found.map(|backend| self.draft.backend(backend));
+        let found =
+            self.resolve(to).map_err(|why| self.warn("BackendNotFound", format!("{why}, so its requests get 503")));
+        let backend = found.ok().map(|backend| self.draft.backend(backend));
         self.draft.route(Route {
             name: format!("Ingress {}", self.name),
+            denied: self.denied,
             backends: vec![Weighted { backend, weight: 1, ..Weighted::default() }],
             ..Route::default()
         })
@@ -122,7 +174,23 @@ impl Planner<'_> {
         let spec = self.ingress.spec.clone().unwrap_or_default();
         for tls in spec.tls.iter().flatten() {
             let secret = Name::new(&self.name.namespace, tls.secret_name.as_deref().unwrap_or_default());
-            let Some(Ok(key)) = self.world.certificates.get(&secret).map(Arc::as_ref) else { continue };
+            let world = self.world;
+            let key = match world.certificates.get(&secret).map(Arc::as_ref) {
+                Some(Ok(key)) => key,
+                Some(Err(why)) => {
+                    self.warn("InvalidCertificate", format!("Secret {secret} cannot be used: {why}"));
+                    continue;
+                }
+                // Without a name it asks for the default certificate.
+                None if secret.name.is_empty() => continue,
+                None => {
+                    let message = format!(
+                        "There is no Secret {secret} of type kubernetes.io/tls, so its hosts have no certificate"
+                    );
+                    self.warn("SecretNotFound", message);
+                    continue;
+                }
+            };
             for host in hosts_of(tls) {
                 for port in &self.settings.tls {
                     self.draft.certificate(*port, &host, key);
@@ -145,4 +213,12 @@ fn path_match(path: &HTTPIngressPath) -> PathMatch {
         // What is left to the implementation is a prefix here.
         _ => PathMatch::Prefix(text),
     }
+}
+
+/// What ingress-nginx would match with a path that looks like a regular expression. Taken as a prefix it matches nothing, and the
+/// requests that it was to protect would go to another Ingress of the host.
+fn as_nginx_regex(path: &HTTPIngressPath) -> Option<PathMatch> {
+    let text = path.path.as_deref().filter(|text| text.contains(['(', '[', '*', '+', '?', '$', '|']))?;
+    let pattern = format!("(?i:{text}).*");
+    filters::pattern(&pattern).is_ok().then_some(PathMatch::Pattern(pattern))
 }

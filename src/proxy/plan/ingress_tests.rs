@@ -139,3 +139,52 @@ fn the_addresses_of_the_proxy_are_written_once() {
     let said = format!("{SHOP}status: {{ loadBalancer: {{ ingress: [{{ ip: 192.0.2.1 }}] }} }}");
     assert!(planned(&said).statuses.iter().all(|change| change.plural != "ingresses"));
 }
+
+#[test]
+fn what_an_ingress_lacks_or_asks_for_in_vain_is_a_warning() {
+    let plan = planned(
+        "
+kind: Service
+metadata: { name: alias, namespace: default }
+spec: { type: ExternalName, externalName: db.other.svc.cluster.local, ports: [{ port: 80 }] }
+---
+kind: Ingress
+metadata:
+  name: a
+  namespace: default
+  annotations:
+    nginx.ingress.kubernetes.io/auth-type: basic
+    nginx.ingress.kubernetes.io/proxy-body-size: 8m
+    meta.helm.sh/release-name: a
+spec:
+  tls: [{ secretName: gone }, { hosts: [a.com] }]
+  rules:
+  - http:
+      paths:
+      - { path: /a, pathType: Prefix, backend: { service: { name: gone, port: { number: 1 } } } }
+      - { path: /b, pathType: Prefix, backend: { service: { name: gone, port: { number: 1 } } } }
+      - { path: /c, pathType: Prefix, backend: { service: { name: web, port: { name: nine } } } }
+      - { path: /d, pathType: Prefix, backend: { service: { name: alias, port: { number: 80 } } } }
+      - { path: /e, pathType: Prefix, backend: { service: { name: web, port: { number: 1 } } } }
+---
+kind: Ingress
+metadata: { name: b, namespace: default, annotations: { nginx.ingress.kubernetes.io/auth-type: basic } }
+spec: { ingressClassName: other, defaultBackend: { service: { name: gone, port: { number: 1 } } } }
+",
+    );
+    let expected = [
+        ("AccessControlUnsupported", "nginx.ingress.kubernetes.io/auth-type."),
+        ("AnnotationIgnored", ": nginx.ingress.kubernetes.io/proxy-body-size"),
+        ("BackendNotFound", "Service default/gone does not exist"),
+        ("BackendNotFound", "Service default/web has no port nine"),
+        ("BackendNotFound", "ExternalName"),
+        ("SecretNotFound", "Secret default/gone"),
+    ];
+    assert_eq!(plan.warnings.len(), expected.len(), "{:?}", plan.warnings);
+    for (warning, (reason, text)) in plan.warnings.iter().zip(expected) {
+        assert!(
+            warning.ingress.name == "a" && warning.reason == reason && warning.message.contains(text),
+            "{warning:?}"
+        );
+    }
+}

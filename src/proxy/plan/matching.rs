@@ -8,7 +8,7 @@ use regex::Regex;
 pub struct Asked<'a> {
     /// In lower case, without port.
     pub host: &'a str,
-    /// The path as it was sent, without dot segments.
+    /// The path without dot segments, in its canonical form.
     pub path: &'a str,
     /// What follows `?`.
     pub query: Option<&'a str>,

@@ -1,5 +1,6 @@
 //! The pure part: from the cluster's objects to a routing table, and to what is said of them in their status.
 
+mod annotations;
 pub mod backends;
 mod filters;
 pub(crate) mod gateway;
@@ -9,6 +10,7 @@ pub mod hosts;
 mod http_route;
 mod ingress;
 pub mod matching;
+pub mod normalize;
 pub mod paths;
 pub mod route;
 pub mod status;
@@ -29,20 +31,35 @@ pub struct Plan {
     pub table: Table,
     /// What is not yet said of objects.
     pub statuses: Vec<StatusChange>,
+    /// Problems of Ingresses, whose status has no conditions.
+    pub warnings: Vec<Warning>,
+}
+
+/// A Warning Event about an Ingress.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Warning {
+    /// The Ingress it is about.
+    pub ingress: Name,
+    /// By which `kubectl describe` finds the Event.
+    pub uid: Option<String>,
+    /// The Event's reason, in CamelCase.
+    pub reason: &'static str,
+    /// What is wrong, and what to do.
+    pub message: String,
 }
 
 impl Plan {
     /// Of the objects as they are now.
     pub fn of(world: &World, settings: &Settings, now: jiff::Timestamp) -> Self {
         let mut draft = Draft::default();
-        ingress::plan(world, settings, &mut draft);
-        let mut gateways = gateway::find(world, settings);
+        let warnings = ingress::plan(world, settings, &mut draft);
+        let service = settings.service.as_ref().and_then(|service| world.services.get(service));
+        let addresses = service.map(|service| status::addresses(service)).unwrap_or_default();
+        let mut gateways = gateway::find(world, settings, &addresses);
         for (index, found) in gateways.iter().enumerate() {
             found.plan(index, &mut draft);
         }
         let mut statuses = http_route::plan(world, settings, &mut gateways, &mut draft, now);
-        let service = settings.service.as_ref().and_then(|service| world.services.get(service));
-        let addresses = service.map(|service| status::addresses(service)).unwrap_or_default();
         statuses.extend(gateways.iter().map(|found| found.status(&addresses, now)));
         let classes = world.gateway_classes.values();
         let classes = classes.filter(|class| class.spec.controller_name == settings.gateway_controller);
@@ -52,7 +69,7 @@ impl Plan {
             let ingresses = ingress::served(world, settings);
             statuses.extend(ingresses.into_iter().filter_map(|(name, found)| ingress_status(name, found, &addresses)));
         }
-        Self { table: draft.finish(), statuses }
+        Self { table: draft.finish(), statuses, warnings }
     }
 }
 
@@ -68,7 +85,8 @@ fn is_news(world: &World, change: &StatusChange) -> bool {
 }
 
 fn class_status(class: &GatewayClass, now: jiff::Timestamp) -> StatusChange {
-    let accepted = [Condition::yes("Accepted", "Accepted")];
+    let ignored: Vec<String> = class.spec.parameters_ref.iter().map(|_| "spec.parametersRef".to_owned()).collect();
+    let accepted = [Condition::yes("Accepted", "Accepted").ignoring(&ignored)];
     StatusChange {
         api: gateway::API,
         plural: "gatewayclasses",

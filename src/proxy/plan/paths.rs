@@ -2,6 +2,7 @@
 
 use crate::plan::filters::MOST_PATTERN;
 use crate::plan::matching::{Asked, Conditions};
+use crate::plan::normalize::canonical;
 use regex::{RegexSet, RegexSetBuilder};
 use std::collections::HashMap;
 
@@ -47,8 +48,9 @@ impl Paths {
     /// Adds a rule behind those that are there.
     pub fn add(&mut self, path: &PathMatch, rule: Rule) {
         match path {
-            PathMatch::Exact(path) => self.exact.entry(path.clone()).or_default().push(rule),
+            PathMatch::Exact(path) => self.exact.entry(canonical(path).into_owned()).or_default().push(rule),
             PathMatch::Prefix(prefix) => {
+                let prefix = canonical(prefix);
                 let prefix = prefix.trim_end_matches('/');
                 self.deepest = self.deepest.max(prefix.matches('/').count());
                 let rule = Rule { matched: prefix.len(), ..rule };

@@ -8,6 +8,8 @@ use std::time::Duration;
 pub struct Route {
     /// For people: `Ingress default/web`.
     pub name: String,
+    /// Its object restricts access in a way that is not implemented, so every request is refused.
+    pub denied: bool,
     /// The answer is sent from here.
     pub redirect: Option<Redirect>,
     /// Path and host as backends see them.

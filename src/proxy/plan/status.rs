@@ -38,6 +38,14 @@ impl Condition {
         Self { kind, holds: true, reason, message: String::new() }
     }
 
+    /// Says in the message which fields have no effect, if there are any.
+    pub fn ignoring(self, fields: &[String]) -> Self {
+        match fields {
+            [] => self,
+            _ => Self { message: format!("not supported, and ignored: {}", fields.join(", ")), ..self },
+        }
+    }
+
     /// It does not, and why.
     pub fn no(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
         Self { kind, holds: false, reason, message: message.into() }

@@ -1,6 +1,7 @@
 //! A client's request from its head to its answer.
 
 use crate::plan::matching::Asked;
+use crate::plan::normalize;
 use crate::plan::route::{HeaderChange, Route, Weighted};
 use crate::plan::table::Protocol;
 use crate::serve::body::{Answer, Outgoing, Streamed};
@@ -43,9 +44,16 @@ pub async fn answer(
         return Ok(refuse(&mut finish, StatusCode::NOT_IMPLEMENTED, "this is no forward proxy"));
     }
     let cleaned = headers::clean(request.uri().path());
+    let sent = cleaned.as_deref().unwrap_or_else(|| request.uri().path());
+    let canonical = normalize::canonical(sent);
+    let lenient = normalize::lenient(&canonical);
+    if lenient.as_ref().is_some_and(|path| path.split('/').any(|segment| segment == "..")) {
+        // Some backends would resolve it, and so leave the path that a rule lets through.
+        return Ok(refuse(&mut finish, StatusCode::BAD_REQUEST, "the path hides a .. segment"));
+    }
     let asked = Asked {
         host: &host,
-        path: cleaned.as_deref().unwrap_or_else(|| request.uri().path()),
+        path: &canonical,
         query: request.uri().query(),
         method: request.method(),
         headers: request.headers(),
@@ -56,8 +64,15 @@ pub async fn answer(
     if let Some(finish) = &mut finish {
         finish.route = Some(rule.route);
     }
+    let is_denied =
+        |path: &str| live.table.find(client.port, &Asked { path, ..asked }).is_some_and(|(_, route)| route.denied);
+    if route.denied || lenient.as_deref().is_some_and(is_denied) {
+        let why = "the Ingress asks for access control that this gateway does not support: see its Events";
+        return Ok(refuse(&mut finish, StatusCode::FORBIDDEN, why));
+    }
+    let matched = || normalize::raw_prefix_len(sent, canonical.get(..rule.matched).unwrap_or_default());
     if let Some(redirect) = &route.redirect {
-        let to = redirect.location(client.scheme, asked.host, client.port, asked.path, rule.matched, asked.query);
+        let to = redirect.location(client.scheme, asked.host, client.port, sent, matched(), asked.query);
         let mut response = refuse(&mut finish, redirect.status, "");
         if let Ok(to) = HeaderValue::try_from(to) {
             response.headers_mut().insert(header::LOCATION, to);
@@ -66,7 +81,7 @@ pub async fn answer(
         return Ok(response);
     }
     let path = match &route.rewrite.path {
-        Some(change) => Some(change.apply(asked.path, rule.matched)),
+        Some(change) => Some(change.apply(sent, matched())),
         None => cleaned.clone(),
     };
     let exchange = Exchange { worker: &worker, client: &client, live: &live, route };

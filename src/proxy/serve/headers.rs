@@ -9,8 +9,15 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 /// What else programs believe of who asks and how. It is not said here, so that it can only be the client's own word.
-const OF_PROXIES: [&str; 6] =
-    ["forwarded", "x-real-ip", "x-forwarded-port", "x-forwarded-prefix", "x-forwarded-scheme", "x-forwarded-ssl"];
+const OF_PROXIES: [&str; 7] = [
+    "forwarded",
+    "x-real-ip",
+    "x-forwarded-port",
+    "x-forwarded-prefix",
+    "x-forwarded-scheme",
+    "x-forwarded-ssl",
+    "x-forwarded-client-cert",
+];
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 
@@ -97,6 +104,16 @@ pub fn prepare(parts: &mut http::request::Parts, client: &Client, behind_proxy: 
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     } else {
         headers.remove(header::TE);
+    }
+    // CGI and WSGI backends cannot tell `X_Forwarded_For` from `X-Forwarded-For`.
+    let is_disguised = |name: &&HeaderName| {
+        name.as_str().contains('_') && {
+            let name = name.as_str().replace('_', "-");
+            name.starts_with("x-forwarded-") || OF_PROXIES.contains(&name.as_str())
+        }
+    };
+    for name in headers.keys().filter(is_disguised).cloned().collect::<Vec<_>>() {
+        headers.remove(name);
     }
     if !behind_proxy {
         for name in OF_PROXIES {
@@ -205,6 +222,8 @@ mod tests {
             .header("keep-alive", "1")
             .header("te", "gzip")
             .header("x-forwarded-for", "10.0.0.1")
+            .header("x_forwarded_for", "10.0.0.1")
+            .header("x-forwarded-client-cert", "Subject=admin")
             .header("x-other", "1");
         let (mut parts, ()) = request.body(()).unwrap().into_parts();
         let mut trusting = parts.clone();

@@ -302,3 +302,33 @@ async fn a_request_that_has_begun_is_answered_while_the_proxy_ends() {
     proxy.stop(Duration::from_secs(5)).await;
     assert!(TcpStream::connect(address).await.is_err());
 }
+
+#[tokio::test]
+async fn no_spelling_of_a_path_gets_past_an_ingress_that_restricts_access() {
+    let restricted = "---
+kind: Ingress
+metadata:
+  name: admin
+  namespace: default
+  annotations: { nginx.ingress.kubernetes.io/whitelist-source-range: 192.0.2.0/24 }
+spec:
+  rules:
+  - host: a.com
+    http:
+      paths:
+      - { path: /admin, pathType: Prefix, backend: { service: { name: web, port: { number: 1 } } } }
+      - { path: '/ops(/|$)(.*)', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 1 } } } }
+";
+    let pod = Pod::telling().await;
+    let proxy = proxy(&format!("{ALL}{restricted}"), &[&pod]);
+    for path in ["/admin", "//admin/", "/%61dmin", "/x/../admin", "/admin%2fx", "/admin;v=1/x", "/OPS/x"] {
+        assert_eq!(ask(&proxy, Request::get(path), "").await.status(), StatusCode::FORBIDDEN, "{path}");
+    }
+    for path in ["/x/..%2fadmin", "/x%2F%2e%2e%2Fadmin", "/x/..;/admin", "/x/..%5cadmin"] {
+        assert_eq!(ask(&proxy, Request::get(path), "").await.status(), StatusCode::BAD_REQUEST, "{path}");
+    }
+    assert_eq!(pod.asked(), 0);
+    let answer = ask(&proxy, Request::get("/bucket//a%2fb%7E;v=1"), "").await;
+    assert_eq!(answer.body(), "GET /bucket//a%2fb%7E;v=1 a.com 127.0.0.1", "backends get the client's spelling");
+    proxy.stop(Duration::from_secs(5)).await;
+}

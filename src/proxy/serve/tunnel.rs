@@ -19,9 +19,10 @@ pub fn wanted(headers: &HeaderMap) -> Option<HeaderValue> {
     let named = headers.get_all(header::CONNECTION).iter().filter_map(|value| value.to_str().ok());
     let mut names = named.flat_map(|value| value.split(',')).map(str::trim);
     let wanted = headers.get(header::UPGRADE)?;
-    // HTTP/2 without TLS is offered this way by some clients, and none insists.
-    (names.any(|name| name.eq_ignore_ascii_case("upgrade")) && !wanted.as_bytes().eq_ignore_ascii_case(b"h2c"))
-        .then(|| wanted.clone())
+    // HTTP/2 without TLS is offered this way by some clients, and none insists. Its tunnel would carry requests past every rule.
+    let mut protocols = wanted.to_str().ok()?.split(',').map(|protocol| protocol.trim().to_ascii_lowercase());
+    let offers_http = protocols.any(|protocol| protocol.starts_with("h2") || protocol.starts_with("http/"));
+    (names.any(|name| name.eq_ignore_ascii_case("upgrade")) && !offers_http).then(|| wanted.clone())
 }
 
 /// Asks pods until one answers, and joins both ends if it agrees. `finish` goes with the connection.
@@ -80,4 +81,21 @@ pub async fn open(
     });
     let (parts, _) = response.into_parts();
     Ok(Response::from_parts(parts, Answer::Whole(None)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_tunnel_is_opened_for_http2() {
+        for (protocols, expected) in
+            [("websocket", true), ("SPDY/3.1", true), ("h2c", false), ("websocket, H2C", false)]
+        {
+            let mut headers = HeaderMap::new();
+            headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+            headers.insert(header::UPGRADE, HeaderValue::from_static(protocols));
+            assert_eq!(wanted(&headers).is_some(), expected, "{protocols}");
+        }
+    }
 }

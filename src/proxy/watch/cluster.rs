@@ -1,10 +1,10 @@
 //! The cluster's objects as they come in, and who has to know.
 
 use crate::certificate;
-use crate::plan::Plan;
 use crate::plan::backends::{SERVICE_LABEL, endpoints};
 use crate::plan::status::StatusChange;
 use crate::plan::world::{Certificate, Name, Objects, Settings, World};
+use crate::plan::{Plan, Warning};
 use crate::serve::Shared;
 use crate::watch::feed::Change;
 use k8s_openapi::api::core::v1::Secret;
@@ -141,10 +141,10 @@ impl Cluster {
     }
 
     /// Plans anew and puts the table in force. Gives what is to be said of objects.
-    pub fn plan(&self) -> Vec<StatusChange> {
+    pub fn plan(&self) -> (Vec<StatusChange>, Vec<Warning>) {
         let world = self.world.lock();
-        let Plan { table, statuses } = Plan::of(&world, &self.settings, jiff::Timestamp::now());
+        let Plan { table, statuses, warnings } = Plan::of(&world, &self.settings, jiff::Timestamp::now());
         self.shared.replace(table, |pool| pool.set(&endpoints(&world, pool.backend())));
-        statuses
+        (statuses, warnings)
     }
 }

@@ -1,6 +1,7 @@
 //! The cluster's side: objects come in, plans follow, statuses go out.
 
 mod cluster;
+mod events;
 mod feed;
 mod lead;
 mod objects;
@@ -50,19 +51,23 @@ pub async fn run(client: Client, cluster: Arc<Cluster>, me: String, ready: impl 
     }
     let _ = listed.recv().await;
     let (statuses, planned) = watch::channel(Vec::new());
+    let (warnings, warned) = watch::channel(Vec::new());
     let lead = Lead::default();
     let namespace = client.default_namespace().to_owned();
     let leading = lead.run(client.clone(), &namespace, &me, || cluster.changed.notify_one());
     let writing = writer::write(&client, &lead, planned, &cluster.changed);
+    let recording = events::record(&client, &lead, warned);
     let planning = async {
         loop {
-            statuses.send_replace(cluster.plan());
+            let planned = cluster.plan();
+            statuses.send_replace(planned.0);
+            warnings.send_replace(planned.1);
             ready();
             tokio::time::sleep(GATHER).await;
             cluster.changed.notified().await;
         }
     };
-    tokio::join!(leading, writing, planning);
+    tokio::join!(leading, writing, recording, planning);
 }
 
 /// Takes the objects of a file instead, as they are.
@@ -82,6 +87,6 @@ pub fn read_file(cluster: &Cluster, path: &Path) -> anyhow::Result<()> {
             None => bail!("{}: a {kind:?} is nothing to a proxy", about()),
         }
     }
-    cluster.plan();
+    cluster.plan().1.iter().for_each(events::log);
     Ok(())
 }

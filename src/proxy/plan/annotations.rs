@@ -1,0 +1,163 @@
+//! Annotations of other ingress controllers. None is implemented here, so each is reported, and those that restrict access close
+//! their Ingress: serving it without them would open it to everybody.
+
+use std::collections::BTreeMap;
+
+/// Annotation prefixes of well-known controllers. Subdomains count: `ingress.kubernetes.io` covers those of ingress-nginx, Traefik,
+/// AWS's ALB and Azure's Application Gateway.
+const FAMILIES: [&str; 15] = [
+    "ingress.kubernetes.io",
+    "nginx.org",
+    "nginx.com",
+    "traefik.io",
+    "haproxy.org",
+    "haproxy.com",
+    "haproxy-ingress.github.io",
+    "konghq.com",
+    "projectcontour.io",
+    "k8s.apisix.apache.org",
+    "ingress.cilium.io",
+    "higress.io",
+    "ingress.pomerium.io",
+    "zalando.org",
+    "networking.gke.io",
+];
+/// Parts of the names of annotations that list the only clients admitted.
+const ALLOW_LISTS: [&str; 4] = ["whitelist", "allowlist", "allow-list", "inbound-cidrs"];
+/// Parts of the names of other annotations that restrict access, or name extensions that may.
+const RESTRICTIONS: [&str; 24] = [
+    "conditions.",
+    "auth",
+    "jwt",
+    "oidc",
+    "denylist",
+    "deny-list",
+    "blacklist",
+    "blocklist",
+    "block-methods",
+    "allow-methods",
+    "middlewares",
+    "tls.options",
+    "plugin",
+    "policies",
+    "policy",
+    "allowed_",
+    "security-group",
+    "modsecurity",
+    "waf",
+    "app-protect",
+    "client-ca",
+    "client_ca",
+    "skipper-filter",
+    "skipper-predicate",
+];
+/// Names that contain one of the above and restrict nothing.
+const HARMLESS: [&str; 9] = [
+    "unauthenticated",
+    "cors-",
+    "ssl-policy",
+    "ssl-negotiation-policy",
+    "referrer-policy",
+    "content-security-policy",
+    "lb-policy",
+    "traffic-policy",
+    "limit-whitelist",
+];
+/// Words of nginx and HAProxy configuration that turn clients away.
+const SNIPPET_WORDS: [&str; 7] = ["deny", "allow", "auth", "internal", "reject", "limit_except", "ssl_verify_client"];
+
+/// The unsupported annotations of one Ingress, by name.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Unsupported<'a> {
+    /// Those that restrict access.
+    pub restricting: Vec<&'a str>,
+    /// The others.
+    pub ignored: Vec<&'a str>,
+}
+
+impl<'a> Unsupported<'a> {
+    /// Picks them from all annotations.
+    pub fn find(annotations: Option<&'a BTreeMap<String, String>>) -> Self {
+        let mut found = Self::default();
+        for (key, value) in annotations.into_iter().flatten() {
+            let Some((prefix, name)) = key.split_once('/') else { continue };
+            let in_family =
+                |family: &&str| prefix.strip_suffix(*family).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+            if FAMILIES.iter().any(in_family) {
+                let restricts = restricts(&name.to_ascii_lowercase(), &value.trim().to_ascii_lowercase());
+                if restricts { &mut found.restricting } else { &mut found.ignored }.push(key.as_str());
+            } else if prefix == "kubernetes.io" && name.starts_with("ingress.") && name != "ingress.class" {
+                found.ignored.push(key);
+            }
+        }
+        found
+    }
+}
+
+fn restricts(name: &str, value: &str) -> bool {
+    let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+    if matches!(value, "" | "false" | "off" | "none") || has(&HARMLESS) {
+        return false;
+    }
+    if has(&ALLOW_LISTS) {
+        // cert-manager puts `0.0.0.0/0,::/0` on the Ingresses of its HTTP-01 challenges.
+        return !value.split(',').any(|range| range.trim() == "0.0.0.0/0");
+    }
+    if has(&RESTRICTIONS) || (name == "scheme" && value == "internal") {
+        return true;
+    }
+    has(&["snippet", "config-"]) && snippet_restricts(value)
+}
+
+/// Most snippets only set headers.
+fn snippet_restricts(snippet: &str) -> bool {
+    // Hyphens stay in words, so `Access-Control-Allow-Origin` is not `allow`.
+    let is_separator = |character: char| !character.is_ascii_alphanumeric() && !matches!(character, '_' | '-');
+    let words: Vec<&str> = snippet.split(is_separator).filter(|word| !word.is_empty()).collect();
+    let denies =
+        |word: &&str| SNIPPET_WORDS.contains(word) || word.starts_with("auth_") || word.starts_with("access_by_lua");
+    words.iter().any(denies) || words.windows(2).any(|pair| matches!(pair, ["return", code] if code.starts_with('4')))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn annotations_are_told_apart_by_name_and_value() {
+        const NGINX: &str = "nginx.ingress.kubernetes.io/";
+        let (restricting, ignored, foreign) = ((1, 0), (0, 1), (0, 0));
+        for (prefix, name, value, expected) in [
+            (NGINX, "auth-type", "basic", restricting),
+            (NGINX, "auth-url", "https://sso.example/check", restricting),
+            (NGINX, "auth-tls-verify-client", "on", restricting),
+            (NGINX, "whitelist-source-range", "192.0.2.0/24", restricting),
+            (NGINX, "allowlist-source-range", "10.0.0.0/0x", restricting),
+            (NGINX, "denylist-source-range", "0.0.0.0/0", restricting),
+            (NGINX, "server-snippet", "location /admin { deny all; }", restricting),
+            (NGINX, "configuration-snippet", "auth_request /check;", restricting),
+            ("traefik.ingress.kubernetes.io/", "router.middlewares", "a-auth@kubernetescrd", restricting),
+            ("ingress.kubernetes.io/", "auth-secret", "users", restricting),
+            ("nginx.org/", "basic-auth-secret", "users", restricting),
+            ("haproxy.org/", "allow-list", "192.0.2.0/24", restricting),
+            ("konghq.com/", "plugins", "key-auth", restricting),
+            ("alb.ingress.kubernetes.io/", "scheme", "internal", restricting),
+            ("alb.ingress.kubernetes.io/", "scheme", "internet-facing", ignored),
+            (NGINX, "whitelist-source-range", "0.0.0.0/0,::/0", ignored),
+            (NGINX, "enable-global-auth", "false", ignored),
+            (NGINX, "cors-allow-methods", "GET", ignored),
+            (NGINX, "server-snippet", "error_page 404 /missing.html;", ignored),
+            (NGINX, "server-snippet", "location /metrics { return 404; }", restricting),
+            (NGINX, "proxy-body-size", "8m", ignored),
+            (NGINX, "configuration-snippet", "add_header Access-Control-Allow-Origin *;", ignored),
+            ("kubernetes.io/", "ingress.allow-http", "false", ignored),
+            ("kubernetes.io/", "ingress.class", "raftsman", foreign),
+            ("cert-manager.io/", "cluster-issuer", "acme", foreign),
+            ("notnginx.org/", "auth-type", "basic", foreign),
+        ] {
+            let annotations = BTreeMap::from([(format!("{prefix}{name}"), value.to_owned())]);
+            let found = Unsupported::find(Some(&annotations));
+            assert_eq!((found.restricting.len(), found.ignored.len()), expected, "{annotations:?}");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Reports the plan's warnings: in every proxy's log, and by the leader as Events.
+
+use crate::plan::Warning;
+use crate::watch::lead::Lead;
+use http::Request;
+use kube::Client;
+use serde_json::{Value, json};
+use std::collections::{HashMap, HashSet};
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+/// Events expire after an hour, so a problem that lasts is reported again.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(30 * 60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
+const COMPONENT: &str = "raftsman-gateway";
+
+/// Logs a warning.
+pub fn log(warning: &Warning) {
+    tracing::warn!(ingress = %warning.ingress, reason = warning.reason, "{}", warning.message);
+}
+
+/// Reports each warning when it appears, and then at intervals while it lasts.
+pub async fn record(client: &Client, lead: &Lead, mut planned: watch::Receiver<Vec<Warning>>) {
+    let mut logged = HashSet::new();
+    let mut due: HashMap<Warning, Instant> = HashMap::new();
+    while !matches!(tokio::time::timeout(RETRY_DELAY, planned.changed()).await, Ok(Err(_))) {
+        let warnings: HashSet<Warning> = planned.borrow_and_update().iter().cloned().collect();
+        warnings.difference(&logged).for_each(log);
+        due.retain(|warning, at| warnings.contains(warning) && *at > Instant::now());
+        for warning in &warnings {
+            if !lead.is_held() || due.contains_key(warning) {
+                continue;
+            }
+            let delay = match create(client, warning).await {
+                Ok(()) => REPEAT_INTERVAL,
+                Err(error) => {
+                    tracing::warn!(ingress = %warning.ingress, %error, "cannot create an Event; if that is forbidden, apply `raftsman gateway --manifest` again");
+                    RETRY_DELAY
+                }
+            };
+            due.insert(warning.clone(), Instant::now() + delay);
+        }
+        logged = warnings;
+    }
+}
+
+async fn create(client: &Client, warning: &Warning) -> Result<(), kube::Error> {
+    let path = format!("/api/v1/namespaces/{}/events", warning.ingress.namespace);
+    let request = Request::post(path).header("content-type", "application/json");
+    let body = event(warning, jiff::Timestamp::now()).to_string().into_bytes();
+    client.request::<Value>(request.body(body).map_err(kube::Error::HttpError)?).await.map(drop)
+}
+
+fn event(warning: &Warning, now: jiff::Timestamp) -> Value {
+    let Warning { ingress, uid, reason, message } = warning;
+    let time = now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+    // Leaves room for the suffix within a name's 253 characters.
+    let stem = ingress.name.get(..200).unwrap_or(&ingress.name).trim_end_matches(['-', '.']);
+    json!({
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": { "name": format!("{stem}.{:x}", now.as_nanosecond()), "namespace": ingress.namespace },
+        "involvedObject": {
+            "apiVersion": "networking.k8s.io/v1",
+            "kind": "Ingress",
+            "namespace": ingress.namespace,
+            "name": ingress.name,
+            "uid": uid,
+        },
+        "type": "Warning",
+        "reason": reason,
+        "message": message,
+        "source": { "component": COMPONENT },
+        "reportingComponent": COMPONENT,
+        "count": 1,
+        "firstTimestamp": time,
+        "lastTimestamp": time,
+    })
+}
