@@ -1,12 +1,14 @@
 //! `raftsman down`: nothing stays. One failure does not stop the rest.
 
+use crate::command::members::PLAN;
+use crate::command::which::ROOT;
 use crate::command::{Chosen, Place, members, preflight};
 use crate::host::{Cgroups, mount_points, real, unmount_below};
 use crate::net::{Links, Namespaces, Outward};
 use anyhow::{Context, bail};
 use clap::Args;
 use raftsman_api::config::promise_page;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// Which, and what stays.
@@ -23,14 +25,22 @@ pub struct DownOptions {
 pub async fn run(options: &DownOptions) -> anyhow::Result<ExitCode> {
     preflight::root()?;
     let Place { name, dir } = &options.chosen.place()?;
-    let existed = dir.exists();
+    let is_default = *dir == Path::new(ROOT).join(name);
+    let existed = holds_cluster(dir, is_default);
+    if !existed && options.chosen.has_only_dir() {
+        // The name is only the default then, and belongs to another cluster.
+        raftsman_cli::outln!("There is no local cluster in {}; nothing was changed.", dir.display());
+        return Ok(ExitCode::SUCCESS);
+    }
     let lock = if existed { Some(members::lock(dir)?) } else { None };
     let mut errors: Vec<String> = Vec::new();
     // By what there is, not by the plan: a plan that is lost or broken must not keep anything alive.
     let cgroups = Cgroups::at(&format!("raftsman/{name}"))?;
     let processes = cgroups.pids().len();
     errors.extend(cgroups.kill().err().map(|error| format!("{error:#}")));
-    errors.extend(unmount_below(dir));
+    let state = if existed { own_entries(dir, is_default) } else { Vec::new() };
+    // A link leads out of the directory, to mounts that are not the cluster's.
+    errors.extend(state.iter().filter(|entry| !entry.is_symlink()).flat_map(|entry| unmount_below(entry)));
 
     let links = Links::here()?;
     let namespaces = Namespaces::default();
@@ -50,9 +60,9 @@ pub async fn run(options: &DownOptions) -> anyhow::Result<ExitCode> {
     errors.extend(Outward::default().close(name).err().map(|error| format!("{error:#}")));
     errors.extend(cgroups.remove());
     cgroups.remove_empty_parents();
-    remove_promises(dir);
+    state.iter().for_each(|entry| remove_promise(entry));
     if existed && !options.keep_data {
-        errors.extend(remove_dir(dir).err().map(|error| format!("{error:#}")));
+        errors.extend(remove_state(dir, &state).err().map(|error| format!("{error:#}")));
     }
     drop(lock);
     if !errors.is_empty() {
@@ -65,13 +75,36 @@ pub async fn run(options: &DownOptions) -> anyhow::Result<ExitCode> {
     } else {
         raftsman_cli::outln!("Cluster {name:?} is gone.");
     }
+    if entries(dir).next().is_some() && !(existed && options.keep_data) {
+        raftsman_cli::outln!("{} is kept: it holds files that are not known to be the cluster's.", dir.display());
+    }
     Ok(ExitCode::SUCCESS)
 }
 
-fn remove_promises(dir: &Path) {
-    for host in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        remove_promise(&host.path());
-    }
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// Whether `up` creates an entry of this name in a cluster's directory.
+fn is_cluster_entry(entry: &Path) -> bool {
+    let name = entry.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    [PLAN, "admin.kubeconfig", "pki", "images"].contains(&name) || is_host(name)
+}
+
+/// Whether a directory is a local cluster's: it has a readable plan. At the default location, the remains of an interrupted
+/// `up` or a broken plan count too. A real host's data directory, which may be there as well, does not.
+fn holds_cluster(dir: &Path, is_default: bool) -> bool {
+    let has_remains = || dir.join(PLAN).exists() || entries(dir).all(|entry| is_cluster_entry(&entry));
+    matches!(members::read(dir), Ok(Some(_))) || (is_default && dir.is_dir() && has_remains())
+}
+
+/// What belongs to the cluster, with the plan last so that an interrupted `down` can be repeated. A directory given by `--dir`,
+/// a link's target and a mounted disk may hold their owner's files too.
+fn own_entries(dir: &Path, is_default: bool) -> Vec<PathBuf> {
+    let is_dedicated = is_default && !dir.is_symlink() && !raftsman_runtime::is_mounted(dir);
+    let mut own: Vec<PathBuf> = entries(dir).filter(|entry| is_dedicated || is_cluster_entry(entry)).collect();
+    own.sort_by_key(|entry| entry.ends_with(PLAN));
+    own
 }
 
 /// What a node keeps outside of its host's directory; nobody holds it any more.
@@ -94,26 +127,65 @@ fn is_own(entry: &str, name: &str) -> bool {
     let Some(host) = entry.strip_prefix(name).and_then(|rest| rest.strip_prefix('-')) else {
         return false;
     };
-    let number = host.strip_prefix(['m', 'n']).unwrap_or_default();
-    host == "br" || (!number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()))
+    host == "br" || is_host(host)
 }
 
-fn remove_dir(dir: &Path) -> anyhow::Result<()> {
+fn is_host(name: &str) -> bool {
+    let number = name.strip_prefix(['m', 'n']).unwrap_or_default();
+    !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Removes the cluster's entries, and the directory if nothing else is in it.
+fn remove_state(dir: &Path, entries: &[PathBuf]) -> anyhow::Result<()> {
     // A mount that could not be undone keeps its files: better a rest than someone's data.
-    if mount_points().iter().any(|at| at.starts_with(real(dir))) {
+    let mounts = mount_points();
+    let mut inside = entries.iter().filter(|entry| !entry.is_symlink()).map(|entry| real(entry));
+    if inside.any(|entry| mounts.iter().any(|at| at.starts_with(&entry))) {
         bail!("{} is kept: something is still mounted below it", dir.display());
     }
-    match std::fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("remove {}", dir.display()))
+    for entry in entries {
+        let removed = if entry.is_dir() { std::fs::remove_dir_all(entry) } else { std::fs::remove_file(entry) };
+        match removed {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            removed => removed.with_context(|| format!("remove {}", entry.display()))?,
         }
-        _ => Ok(()),
     }
+    // Fails if other files are left, which the caller reports.
+    let _ = std::fs::remove_dir(dir);
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+    use crate::plan::{LocalCluster, choose_ranges};
+
+    #[test]
+    fn a_directory_without_a_plan_is_no_cluster() {
+        let top = tempfile::tempdir().unwrap();
+        let dir = top.path();
+        std::fs::create_dir(dir.join("pki")).unwrap();
+        assert_eq!((holds_cluster(dir, true), holds_cluster(dir, false)), (true, false), "an interrupted `up`");
+        std::fs::create_dir(dir.join("local-path")).unwrap();
+        assert!(!holds_cluster(dir, true), "a real node's data");
+        std::fs::write(dir.join(PLAN), "name: the file of `pki init`").unwrap();
+        assert!(!holds_cluster(dir, false));
+    }
+
+    #[test]
+    fn other_files_beside_a_cluster_stay() {
+        let top = tempfile::tempdir().unwrap();
+        let dir = top.path().join("mine");
+        let cluster = LocalCluster::plan("web", &dir, "c-1", choose_ranges(&[]).unwrap(), 1, 1).unwrap();
+        for left in [Vec::new(), vec![dir.join("photos")]] {
+            members::write(&cluster).unwrap();
+            left.iter().for_each(|other| std::fs::create_dir(other).unwrap());
+            assert!(holds_cluster(&dir, false));
+            remove_state(&dir, &own_entries(&dir, false)).unwrap();
+            assert_eq!((dir.exists(), entries(&dir).collect::<Vec<_>>()), (!left.is_empty(), left));
+        }
+    }
 
     #[test]
     fn only_our_own_goes() {

@@ -9,7 +9,7 @@ use raftsman_pki::{Authority, write_private, write_public};
 use std::fs::File;
 use std::path::Path;
 
-const PLAN: &str = "cluster.yaml";
+pub(super) const PLAN: &str = "cluster.yaml";
 
 /// The plan in a directory.
 pub fn read(dir: &Path) -> anyhow::Result<Option<LocalCluster>> {

@@ -81,6 +81,11 @@ impl Chosen {
         self.which.meaning(self.kubeconfig.as_deref())
     }
 
+    /// `--dir` was given without `--name`.
+    pub fn has_only_dir(&self) -> bool {
+        self.which.dir.is_some() && self.which.name.is_none()
+    }
+
     /// The kubeconfig file that the flag names.
     pub fn kubeconfig(&self) -> Option<&Path> {
         self.kubeconfig.as_deref()
