@@ -33,6 +33,7 @@ pub mod metadata;
 pub mod names;
 pub mod node_affinity;
 pub mod openapi;
+pub mod orphans;
 pub mod patch;
 pub mod pod;
 pub mod pod_security;

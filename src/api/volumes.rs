@@ -1,6 +1,9 @@
 //! Names by which rooms find persistent volumes and claims, and each other's words about them.
 
 pub use crate::kinds::{CLAIM_PROTECTION, DEFAULT_CLASS, LOCAL_PATH, LOCAL_PATH_NODE, VOLUME_PROTECTION};
+use crate::node_affinity;
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use std::collections::BTreeMap;
 
 /// Index of pods by a claim that they mount: `NAMESPACE/CLAIM`.
 pub const POD_CLAIM: &str = "pod-claim";
@@ -35,3 +38,80 @@ pub const OLD_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner
 pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 /// Annotation of a claim whose volume nobody named.
 pub const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
+/// Annotation of a released local-path volume: a [`DeleteOrder`] for its node.
+pub const DELETE_ORDER: &str = "raftsman.io/delete-directory";
+/// Annotation of a Node whose agent carries out [`DELETE_ORDER`]. Older agents delete a directory when its volume disappears.
+pub const DELETES_ON_ORDER: &str = "raftsman.io/deletes-directories-on-order";
+
+/// The state of the order to delete a local-path directory, stored as `EPOCH/CLAIM-UID` or `done/CLAIM-UID`.
+///
+/// The claim's UID voids the order when the volume is bound again, and the epoch voids one that came with a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeleteOrder {
+    /// Issued in this epoch of the cluster.
+    Pending(u64),
+    /// The node has finished with it.
+    Done,
+}
+
+impl DeleteOrder {
+    /// The order that a volume carries. `None` unless the volume is Released with policy Delete, from the claim that the
+    /// order names.
+    pub fn of(volume: &PersistentVolume) -> Option<Self> {
+        let (state, claim) = volume.metadata.annotations.as_ref()?.get(DELETE_ORDER)?.split_once('/')?;
+        let applies = volume.status.as_ref()?.phase.as_deref() == Some("Released")
+            && volume.spec.as_ref()?.persistent_volume_reclaim_policy.as_deref() == Some("Delete")
+            && claim_uid(volume) == Some(claim);
+        match state {
+            _ if !applies => None,
+            "done" => Some(Self::Done),
+            epoch => epoch.parse().ok().map(Self::Pending),
+        }
+    }
+
+    /// The value of [`DELETE_ORDER`] for this volume.
+    pub fn annotation(self, volume: &PersistentVolume) -> String {
+        let claim = claim_uid(volume).unwrap_or_default();
+        match self {
+            Self::Pending(epoch) => format!("{epoch}/{claim}"),
+            Self::Done => format!("done/{claim}"),
+        }
+    }
+}
+
+/// The name of a local-path volume's directory; `None` for other volumes.
+pub fn directory_name(volume: &PersistentVolume) -> Option<&str> {
+    let source = volume.spec.as_ref()?.csi.as_ref()?;
+    (source.driver == LOCAL_PATH).then_some(source.volume_handle.as_str())
+}
+
+/// The node that holds a local-path volume's directory; `None` for other volumes.
+pub fn directory_node(volume: &PersistentVolume) -> Option<&str> {
+    let source = volume.spec.as_ref()?.csi.as_ref().filter(|source| source.driver == LOCAL_PATH)?;
+    source.volume_attributes.as_ref()?.get(LOCAL_PATH_NODE).map(String::as_str)
+}
+
+fn claim_uid(volume: &PersistentVolume) -> Option<&str> {
+    volume.spec.as_ref()?.claim_ref.as_ref()?.uid.as_deref().filter(|uid| !uid.is_empty())
+}
+
+/// Whether the volume's `claimRef` names the claim with this UID. Any tenant can write a claim's `volumeName`, so only this
+/// grants access to a volume.
+pub fn is_bound_to(volume: &PersistentVolume, uid: &str) -> bool {
+    claim_uid(volume) == Some(uid)
+}
+
+/// Whether a claim was created for an ephemeral volume of this pod, and does not merely have the same name.
+pub fn is_owned_by(claim: &PersistentVolumeClaim, pod: &Pod) -> bool {
+    let mut owners = claim.metadata.owner_references.iter().flatten();
+    owners.any(|owner| owner.controller == Some(true) && Some(&owner.uid) == pod.metadata.uid.as_ref())
+}
+
+/// Whether a node satisfies the volume's `spec.nodeAffinity`.
+pub fn is_reachable_from(volume: &PersistentVolume, node: &Node) -> bool {
+    let required = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
+    let (name, no_labels) = (node.metadata.name.as_deref().unwrap_or_default(), BTreeMap::new());
+    let labels = node.metadata.labels.as_ref().unwrap_or(&no_labels);
+    required
+        .is_none_or(|required| required.node_selector_terms.iter().any(|term| node_affinity::holds(term, name, labels)))
+}

@@ -31,6 +31,7 @@ fn written_by(duty: &str) -> &'static [&'static str] {
         "persistentvolume-binder" => &["persistentvolumes", "persistentvolumeclaims"],
         "attachdetach-controller" => &["volumeattachments"],
         "ephemeral-volume-controller" => &["persistentvolumeclaims"],
+        "orphaned-pod-controller" => &["nodes"],
 
         "endpoint-controller" => &["endpoints"],
         "endpointslice-controller" | "endpointslicemirroring-controller" => &["endpointslices"],

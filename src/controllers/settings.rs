@@ -33,7 +33,7 @@ use crate::simulation::Simulation;
 use crate::stateful_set::StatefulSets;
 use crate::taint_eviction::TaintEviction;
 use crate::token_secrets::{SignToken, TokenSecrets};
-use crate::volumes::{Attachments, EphemeralClaims, Volumes};
+use crate::volumes::{Attachments, EphemeralClaims, OrphanedPods, Volumes};
 use crate::{Controller, Heartbeats, Key, Readings, Usages};
 use ipnet::IpNet;
 use raftsman_api::config::LoadBalancerConfig;
@@ -101,6 +101,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(Volumes),
         Arc::new(Attachments),
         Arc::new(EphemeralClaims),
+        Arc::new(OrphanedPods),
         Arc::new(DeviceClaims),
         Arc::new(LoadBalancers { config: settings.load_balancer }),
         Arc::new(IngressClasses),

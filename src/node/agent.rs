@@ -2,11 +2,13 @@
 
 use crate::contain::{Again, blocking, caught, keep};
 use crate::error::AgentError;
-use crate::facts::{Machine, node_object, say_drivers, say_leaving, say_pressure, say_reach, say_unavailable, says};
+use crate::facts::{
+    Machine, node_object, say_directories, say_drivers, say_leaving, say_pressure, say_reach, say_unavailable, says,
+};
 use crate::images::{Collector, NodePeers, registries};
 use crate::pressure::{self, Pressure, Watch, goes_down};
 use crate::promise::{Fencing, Renewals, Standing};
-use crate::reconcile::{Carrying, Handed, MainLoop, Shared, kept_host_ports, pod_cidr};
+use crate::reconcile::{Carrying, Handed, MainLoop, Shared, kept_host_ports, pod_cidr, tend_directories};
 use crate::service::{AgentService, LayersService, Past, Services, StoreService, serve};
 use crate::statics::Sources;
 use crate::stream::{Cache, Client, Desired, Identity, Outbox, Told};
@@ -258,6 +260,8 @@ impl Agent {
         });
         let all = Arc::clone(&shared);
         tasks.spawn(keep(String::new(), "telling the masters of drivers", move || tell_drivers(Arc::clone(&all))));
+        let all = Arc::clone(&shared);
+        tasks.spawn(keep(String::new(), "tending local-path directories", move || tend_directories(Arc::clone(&all))));
         let (devices, told) = (Arc::clone(&shared.volumes.drivers.devices), Arc::clone(&shared.outbox));
         tasks.spawn(keep(String::new(), "telling the masters of drivers of devices", move || {
             let (devices, told) = (Arc::clone(&devices), Arc::clone(&told));
@@ -387,6 +391,7 @@ async fn tell_node(shared: &Shared, certificate_end: Option<Timestamp>) {
         let driven_by = Arc::clone(drivers);
         let in_use = blocking(move || driven_by.in_use()).await.unwrap_or_default();
         say_drivers(&mut node, drivers.labels(), in_use);
+        say_directories(&mut node, shared.volumes.directories.orphans.lock().as_ref());
         if *leaving.borrow_and_update() {
             say_leaving(&mut node, Timestamp::now());
         }

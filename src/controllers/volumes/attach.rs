@@ -1,7 +1,7 @@
 //! Attachments (`storage.k8s.io/v1 VolumeAttachment`): a volume of a driver is attached to the nodes whose pods use it, and detached when
 //! they do not any more. What that takes is done by the driver's external-attacher.
 
-use super::{full_name, volume_of};
+use super::{full_name, select, uses_claim, volume_of};
 use crate::fencing::OUT_OF_SERVICE;
 use crate::objects::{self, ATTACHMENTS, CLAIMS, CSI_DRIVERS, NODES, PODS, VOLUMES};
 use crate::{Action, Controller, Key, Now, Plan, WorkKey, pods};
@@ -49,10 +49,13 @@ fn name(driver: &str, handle: &str, node: &str) -> String {
 }
 
 /// Pods of a claim that have a node and may still run there, by node.
-fn users(view: &View, claim: &Key) -> BTreeMap<String, Vec<Arc<Object>>> {
+fn users(view: &View, key: &Key, claim: &PersistentVolumeClaim) -> BTreeMap<String, Vec<Arc<Object>>> {
     let mut users: BTreeMap<String, Vec<Arc<Object>>> = BTreeMap::new();
-    for object in view.by_index(POD_CLAIM, &full_name(claim)) {
-        let Some(pod) = objects::decode::<Pod>(object).filter(|pod| !pods::is_terminal(pod)) else { continue };
+    for object in view.by_index(POD_CLAIM, &full_name(key)) {
+        let Some(pod) = objects::decode::<Pod>(object).filter(|pod| !pods::is_terminal(pod) && uses_claim(pod, claim))
+        else {
+            continue;
+        };
         if let Some(node) = pods::node_name(&pod) {
             users.entry(node.to_owned()).or_default().push(object.clone());
         }
@@ -94,6 +97,19 @@ fn hold(view: &View, node: &str, unique: &str, now: &Now) -> Hold {
             }
         }
     }
+}
+
+/// The same for an attachment whose PersistentVolume was removed by force, possibly under a running pod. The volume's
+/// handle is recovered from the node's `volumesInUse`, through the attachment's name.
+fn hold_without_volume(view: &View, object: &Object, now: &Now) -> Hold {
+    let Some(attachment) = objects::decode::<VolumeAttachment>(object) else { return Hold::Free };
+    let (driver, node_name) = (&attachment.spec.attacher, &attachment.spec.node_name);
+    let Some((_, node)) = objects::get::<Node>(view, &Key::new(&NODES, "", node_name)) else { return Hold::Free };
+    let prefix = format!("kubernetes.io/csi/{driver}^");
+    let is_attached = |handle: &str| name(driver, handle, node_name) == object.key.name();
+    let mut in_use = node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
+    let unique = in_use.find(|unique| unique.strip_prefix(&prefix).is_some_and(is_attached));
+    unique.map_or(Hold::Idle, |unique| hold(view, node_name, unique, now))
 }
 
 /// Since when no pod needs an attachment, if that was written down.
@@ -180,19 +196,24 @@ impl Controller for Attachments {
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some((_, volume)) = objects::get::<PersistentVolume>(view, key) else {
-            // Nobody can use what is gone. Attachments that others made are theirs.
+            // Attachments that others made are theirs.
             let left = view.by_index(VOLUME_ATTACHMENT, key.name()).filter(|one| one.key.resource == *ATTACHMENTS);
             let own = left.filter(|one| one.key.name().starts_with(PREFIX) && !one.meta.deleting);
-            own.for_each(|one| plan.push(Action::delete_seen(one)));
+            for attachment in own {
+                match hold_without_volume(view, attachment, now) {
+                    Hold::Free | Hold::Idle => plan.push(Action::delete_seen(attachment)),
+                    Hold::Mounted => {}
+                    Hold::Silent(left) => plan.requeue(left),
+                }
+            }
             return plan;
         };
         let Some((driver, handle)) = driver(view, &volume) else { return plan };
-        let claim = super::claim_of(&volume).filter(|claim| {
-            objects::get::<PersistentVolumeClaim>(view, claim)
-                .is_some_and(|(_, claim)| volume_of(&claim).as_ref() == Some(key))
-        });
+        let claim = super::claim_of(&volume).and_then(|claim| objects::get::<PersistentVolumeClaim>(view, &claim));
+        let claim =
+            claim.filter(|(object, claim)| volume_of(claim).as_ref() == Some(key) && select::is_for(&volume, object));
         let claimed = claim.is_some();
-        let wanted = claim.map(|claim| users(view, &claim)).unwrap_or_default();
+        let wanted = claim.map(|(object, claim)| users(view, &object.key, &claim)).unwrap_or_default();
         let attached = view.by_index(VOLUME_ATTACHMENT, key.name()).filter(|one| one.key.resource == *ATTACHMENTS);
         let attached: Vec<_> =
             attached.filter_map(|one| Some((one, objects::decode::<VolumeAttachment>(one)?))).collect();

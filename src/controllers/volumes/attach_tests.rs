@@ -206,3 +206,26 @@ fn a_silent_node_that_recycles_a_volume_is_relieved_when_it_is_known_to_be_gone(
     cluster.settle(&[&Volumes]);
     assert_eq!(scrubber(&cluster), json!("n3"));
 }
+
+#[test]
+fn a_mounted_volume_stays_attached_when_its_object_is_removed() {
+    let mut cluster = cluster(json!(["ReadWriteOnce"]));
+    cluster.put(pod("a", "n1"));
+    cluster.settle(&[&Attachments]);
+    cluster.put(node("n1", "True", json!([format!("kubernetes.io/csi/{DRIVER}^h")])));
+    cluster.remove(&Key::new(&VOLUMES, "", "pv"));
+    cluster.settle(&[&Attachments]);
+    assert_eq!(attached(&cluster), ["n1"]);
+    cluster.put(node("n1", "True", json!([])));
+    cluster.settle(&[&Attachments]);
+    assert!(attached(&cluster).is_empty());
+}
+
+#[test]
+fn a_released_volume_is_not_attached_for_a_new_claim_of_the_same_name() {
+    let mut cluster = cluster(json!(["ReadWriteOnce"]));
+    cluster.edit(&Key::new(&VOLUMES, "", "pv"), |volume| set(volume, "spec.claimRef.uid", "earlier"));
+    cluster.put(pod("a", "n1"));
+    cluster.settle(&[&Attachments]);
+    assert!(attached(&cluster).is_empty());
+}

@@ -1,14 +1,14 @@
 //! One claim: found a volume, or had one made.
 
-use super::{FAILED, class, default_class, full_name, provision, select, volume_of, waits_for_consumer};
+use super::{FAILED, class, default_class, full_name, provision, select, uses_claim, volume_of, waits_for_consumer};
 use crate::objects::{self, NODES, VOLUMES};
-use crate::{Action, Key, Now, Plan, patch};
+use crate::{Action, Key, Now, Plan, patch, pods};
 use k8s_openapi::api::core::v1::{
     ObjectReference, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus, Pod,
 };
 use raftsman_api::volumes::{
     BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, LOCAL_PATH, OLD_PROVISIONER, POD_CLAIM, PROVISIONER,
-    SELECTED_NODE, VOLUME_CLAIM,
+    SELECTED_NODE, VOLUME_CLAIM, is_bound_to,
 };
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
@@ -42,8 +42,9 @@ fn unprotect(view: &View, object: &Object, claim: &PersistentVolumeClaim) -> Opt
     if !finalizers.iter().any(|name| name == CLAIM_PROTECTION) {
         return None;
     }
-    let uses =
-        |pod: &std::sync::Arc<Object>| objects::decode::<Pod>(pod).is_none_or(|pod| !crate::pods::is_terminal(&pod));
+    // An unscheduled pod is never scheduled with a terminating claim, so waiting for it would block both for ever.
+    let holds = |pod: &Pod| pods::node_name(pod).is_some() && !pods::is_terminal(pod) && uses_claim(pod, claim);
+    let uses = |pod: &std::sync::Arc<Object>| objects::decode::<Pod>(pod).is_none_or(|pod| holds(&pod));
     if view.by_index(POD_CLAIM, &full_name(&object.key)).any(uses) {
         return None;
     }
@@ -75,14 +76,21 @@ fn set_status(plan: &mut Plan, object: &Object, claim: &PersistentVolumeClaim, n
 fn bound(plan: &mut Plan, object: &Object, claim: &PersistentVolumeClaim, held: &Object, volume: &PersistentVolume) {
     let spec = volume.spec.clone().unwrap_or_default();
     let reference = spec.claim_ref.as_ref();
-    let ours = reference.is_none_or(|reference| {
-        reference.namespace.as_deref() == Some(object.key.namespace())
-            && reference.name.as_deref() == Some(object.key.name())
-            && reference.uid.as_deref().is_none_or(|uid| uid.is_empty() || *uid == *object.meta.uid)
-    });
-    if !ours {
+    let old = claim.status.clone().unwrap_or_default();
+    let was_bound = old.phase.as_deref() == Some("Bound");
+    if reference.is_some() && !select::is_for(volume, object) {
+        if was_bound {
+            set_status(plan, object, claim, &PersistentVolumeClaimStatus { phase: Some("Lost".to_owned()), ..old });
+        }
         let told = format!("volume {:?} is bound to another claim", held.key.name());
-        return plan.push(event(object, false, "FailedBinding", told));
+        return plan.push(event(object, false, if was_bound { "ClaimMisbound" } else { "FailedBinding" }, told));
+    }
+    // An established binding is restored as it was: the claim may have grown since.
+    let completed = claim.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(BIND_COMPLETED));
+    let is_new = reference.is_none() && !was_bound && !completed;
+    if let Some(why) = select::mismatch(volume, claim).filter(|_| is_new) {
+        let message = format!("Cannot bind to requested volume {:?}: {why}", held.key.name());
+        return plan.push(event(object, false, "VolumeMismatch", message));
     }
     if reference.and_then(|reference| reference.uid.as_deref()).unwrap_or("").is_empty() {
         return plan.push(take(held, object));
@@ -90,8 +98,6 @@ fn bound(plan: &mut Plan, object: &Object, claim: &PersistentVolumeClaim, held: 
     if let Some(larger) = provision::enlarged(claim, volume) {
         return plan.push(Action::patch(held, json!({ "spec": { "capacity": { "storage": larger } } })));
     }
-    let old = claim.status.clone().unwrap_or_default();
-    let was_bound = old.phase.as_deref() == Some("Bound");
     // Of a volume that grows, its node says when there is room. A directory always has it.
     let settled = was_bound && !provision::is_directory(volume);
     let new = PersistentVolumeClaimStatus {
@@ -142,8 +148,21 @@ fn pick(
     let node = annotations.and_then(|all| all.get(SELECTED_NODE)).filter(|node| !node.is_empty());
     // One that was made for it, by an administrator or by a plan that ended half-way.
     let mut made = view.by_index(VOLUME_CLAIM, &full_name(&object.key)).filter(|volume| !volume.meta.deleting);
-    let ours = made
-        .find(|held| objects::decode::<PersistentVolume>(held).is_some_and(|volume| select::is_for(&volume, object)));
+    let ours = made.find(|held| {
+        objects::decode::<PersistentVolume>(held).is_some_and(|volume| {
+            let fits = is_bound_to(&volume, &object.meta.uid) || select::shortfall(&volume, claim).is_none();
+            select::is_for(&volume, object) && fits
+        })
+    });
+    let is_local_path = class.is_some_and(|(_, class)| class.provisioner == LOCAL_PATH);
+    if let Some(why) = provision::unsupported_source(claim).filter(|_| is_local_path && ours.is_none()) {
+        return plan.push(event(
+            object,
+            false,
+            FAILED,
+            format!("failed to provision volume with StorageClass {name:?}: {why}"),
+        ));
+    }
     let waits = class.is_some_and(|(_, class)| waits_for_consumer(class));
     let found = match ours {
         Some(held) => Some(held.clone()),

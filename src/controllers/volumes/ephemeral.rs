@@ -3,6 +3,7 @@
 use crate::objects::{self, CLAIMS, PODS};
 use crate::{Action, Controller, Key, Now, Plan, WorkKey, pods};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use raftsman_api::volumes::POD_CLAIM;
 use raftsman_state::{Change, View};
 
 /// The controller of such claims.
@@ -24,10 +25,8 @@ impl Controller for EphemeralClaims {
             return own.then(|| key.clone()).into_iter().collect();
         }
         if key.resource == *CLAIMS && change.deleted {
-            // One that was deleted under its pod is made again.
-            let owners = change.object.meta.owners.iter().filter(|owner| owner.controller);
-            let pods = owners.filter_map(|owner| view.by_uid(&owner.uid)).filter(|pod| pod.key.resource == *PODS);
-            return pods.map(|pod| pod.key.clone()).collect();
+            // Its own pod gets a new one, as does a pod whose claim name it occupied.
+            return view.by_index(POD_CLAIM, &super::full_name(key)).map(|pod| pod.key.clone()).collect();
         }
         Vec::new()
     }

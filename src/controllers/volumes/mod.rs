@@ -8,8 +8,12 @@ mod attach;
 #[cfg(test)]
 mod attach_tests;
 mod claim;
+mod directory;
 mod ephemeral;
+mod orphans;
 mod provision;
+#[cfg(test)]
+mod safety_tests;
 mod select;
 #[cfg(test)]
 mod tests;
@@ -17,13 +21,14 @@ mod volume;
 
 pub use attach::Attachments;
 pub use ephemeral::EphemeralClaims;
+pub use orphans::OrphanedPods;
 pub use select::volumes_that_fit;
 
 use crate::objects::{self, CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
 use crate::{Controller, Key, Now, Plan, WorkKey};
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
-use raftsman_api::volumes::{CLAIM_CLASS, DEFAULT_CLASS, POD_CLAIM, VOLUME_CLAIM, VOLUME_NODE};
+use raftsman_api::volumes::{CLAIM_CLASS, DEFAULT_CLASS, POD_CLAIM, VOLUME_CLAIM, VOLUME_NODE, is_owned_by};
 use raftsman_state::{Change, Object, View};
 use std::sync::Arc;
 
@@ -72,12 +77,20 @@ fn volume_of(claim: &PersistentVolumeClaim) -> Option<Key> {
     Some(Key::new(&VOLUMES, "", name))
 }
 
-/// Unbound claims of a class.
-fn waiting(view: &View, class: &str) -> Vec<WorkKey> {
+/// Whether a pod that the index `POD_CLAIM` lists under a claim really uses it. An ephemeral volume does not use a claim
+/// that only has its name.
+fn uses_claim(pod: &Pod, claim: &PersistentVolumeClaim) -> bool {
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let mut named = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
+    named.any(|source| Some(&source.claim_name) == claim.metadata.name.as_ref()) || is_owned_by(claim, pod)
+}
+
+/// Claims of a class that name no volume, or name `volume`.
+fn waiting(view: &View, class: &str, volume: Option<&Key>) -> Vec<WorkKey> {
+    let waits = |claim: &PersistentVolumeClaim| volume_of(claim).is_none_or(|named| Some(&named) == volume);
     let claims = view.by_index(CLAIM_CLASS, class);
-    let unbound = claims.filter(|object| {
-        objects::decode::<PersistentVolumeClaim>(object).is_some_and(|claim| volume_of(&claim).is_none())
-    });
+    let unbound =
+        claims.filter(|object| objects::decode::<PersistentVolumeClaim>(object).is_some_and(|claim| waits(&claim)));
     unbound.map(|object| object.key.clone()).collect()
 }
 
@@ -104,14 +117,14 @@ impl Controller for Volumes {
                     Some(claim) => keys.push(claim),
                     None if !change.deleted => {
                         let class = volume.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
-                        keys.extend(waiting(view, class.unwrap_or("")));
+                        keys.extend(waiting(view, class.unwrap_or(""), Some(key)));
                     }
                     None => {}
                 }
             }
         } else if key.resource == *STORAGE_CLASSES && !change.deleted {
-            keys.extend(waiting(view, key.name()));
-            keys.extend(waiting(view, ""));
+            keys.extend(waiting(view, key.name(), None));
+            keys.extend(waiting(view, "", None));
         } else if key.resource == *NODES {
             // What it was to recycle is another one's now.
             if change.deleted || objects::decode::<Node>(&change.object).is_some_and(|node| volume::is_down(&node)) {

@@ -31,6 +31,16 @@ pub(super) fn enlarged(claim: &PersistentVolumeClaim, volume: &PersistentVolume)
     (more && is_directory(volume)).then(|| asked.0.clone())
 }
 
+/// Why a claim that asks for initial content cannot be a directory, which always starts empty.
+pub(super) fn unsupported_source(claim: &PersistentVolumeClaim) -> Option<String> {
+    let spec = claim.spec.as_ref()?;
+    let source = spec.data_source.as_ref().map(|source| (&source.kind, &source.name));
+    let (kind, name) = source.or(spec.data_source_ref.as_ref().map(|source| (&source.kind, &source.name)))?;
+    Some(format!(
+        "dataSource {kind} {name:?} is not supported: this class cannot clone or restore volumes; use the class of a CSI driver that can, or copy the files with a pod"
+    ))
+}
+
 /// The volume for a claim on a node.
 pub(super) fn local_path(
     view: &View,
@@ -51,6 +61,9 @@ pub(super) fn local_path(
     }
     if spec.selector.is_some() {
         return Err("a selector is not supported for volumes that are made".to_owned());
+    }
+    if spec.volume_attributes_class_name.as_deref().is_some_and(|name| !name.is_empty()) {
+        return Err("volumeAttributesClassName is not supported: a directory has no attributes".to_owned());
     }
     let (_, typed) = objects::get::<Node>(view, &Key::new(&NODES, "", node))
         .ok_or_else(|| format!("node {node:?} is not in the cluster"))?;

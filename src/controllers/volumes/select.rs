@@ -3,10 +3,10 @@
 use crate::Key;
 use crate::objects::{self, NODES};
 use crate::selector;
-use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use raftsman_api::quantity::Quantity;
 use raftsman_api::selector::Selector;
-use raftsman_api::volumes::VOLUME_CLASS;
+use raftsman_api::volumes::{VOLUME_CLASS, is_reachable_from};
 use raftsman_state::{Object, View};
 use std::sync::Arc;
 
@@ -14,6 +14,40 @@ fn storage(
     amounts: Option<&std::collections::BTreeMap<String, k8s_openapi::apimachinery::pkg::api::resource::Quantity>>,
 ) -> Quantity {
     amounts.and_then(|all| all.get("storage")?.0.parse().ok()).unwrap_or_default()
+}
+
+/// Why a volume's size, volume mode or access modes do not satisfy a claim.
+pub(super) fn shortfall(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<&'static str> {
+    let (offered, wanted) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
+    let modes = offered.access_modes.as_deref().unwrap_or_default();
+    let requested = storage(wanted.resources.as_ref().and_then(|resources| resources.requests.as_ref()));
+    if storage(offered.capacity.as_ref()) < requested {
+        Some("requested PV is too small")
+    } else if offered.volume_mode.as_deref().unwrap_or("Filesystem")
+        != wanted.volume_mode.as_deref().unwrap_or("Filesystem")
+    {
+        Some("incompatible volumeMode")
+    } else if !wanted.access_modes.iter().flatten().all(|mode| modes.contains(mode)) {
+        Some("incompatible accessMode")
+    } else {
+        None
+    }
+}
+
+/// Why a volume that is reserved for nobody cannot be bound to a claim.
+pub(super) fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<&'static str> {
+    let (offered, wanted) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
+    let differ =
+        |a: &Option<String>, b: &Option<String>| a.as_deref().unwrap_or_default() != b.as_deref().unwrap_or_default();
+    if volume.metadata.deletion_timestamp.is_some() {
+        Some("the volume is marked for deletion")
+    } else if differ(&offered.storage_class_name, &wanted.storage_class_name) {
+        Some("storageClassName does not match")
+    } else if differ(&offered.volume_attributes_class_name, &wanted.volume_attributes_class_name) {
+        Some("volumeAttributesClassName does not match")
+    } else {
+        shortfall(volume, claim)
+    }
 }
 
 /// The volume names this claim, and no other one of its name.
@@ -35,8 +69,9 @@ pub(super) fn available(
 ) -> Option<Arc<Object>> {
     let node = node.and_then(|node| objects::get::<Node>(view, &Key::new(&NODES, "", node)));
     let fitting = fitting(view, class, claim);
-    let reached =
-        fitting.into_iter().filter(|(_, _, volume)| node.as_ref().is_none_or(|(_, node)| reaches(volume, node)));
+    let reached = fitting
+        .into_iter()
+        .filter(|(_, _, volume)| node.as_ref().is_none_or(|(_, node)| is_reachable_from(volume, node)));
     let sized = reached.map(|(size, object, _)| (size, object));
     let smaller = |a: &(Quantity, Arc<Object>), b: &(Quantity, Arc<Object>)| {
         a.0.partial_cmp(&b.0).unwrap_or(std::cmp::Ordering::Equal).then_with(|| a.1.key.cmp(&b.1.key))
@@ -55,49 +90,18 @@ fn fitting(
     claim: &PersistentVolumeClaim,
 ) -> Vec<(Quantity, Arc<Object>, Arc<PersistentVolume>)> {
     let spec = claim.spec.clone().unwrap_or_default();
-    let wanted = storage(spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()));
     let Ok(selector) = spec.selector.as_ref().map(Selector::from_label_selector).transpose() else {
         return Vec::new();
     };
     let fits = |object: &&Arc<Object>, volume: &PersistentVolume| {
-        let Some(held) = &volume.spec else {
-            return false;
-        };
-        let modes = held.access_modes.as_deref().unwrap_or_default();
-        !object.meta.deleting
-            && held.claim_ref.is_none()
-            && spec.access_modes.iter().flatten().all(|mode| modes.contains(mode))
-            && held.volume_mode.as_deref().unwrap_or("Filesystem")
-                == spec.volume_mode.as_deref().unwrap_or("Filesystem")
-            && held.volume_attributes_class_name.as_deref().unwrap_or_default()
-                == spec.volume_attributes_class_name.as_deref().unwrap_or_default()
+        volume.spec.as_ref().is_some_and(|held| held.claim_ref.is_none())
+            && mismatch(volume, claim).is_none()
             && selector.as_ref().is_none_or(|selector| selector::matches(selector, object))
     };
     let sized = view.by_index(VOLUME_CLASS, class).filter_map(|object| {
         let volume = objects::decode::<PersistentVolume>(object).filter(|volume| fits(&object, volume))?;
         let size = storage(volume.spec.as_ref()?.capacity.as_ref());
-        (size >= wanted).then(|| (size, object.clone(), volume))
+        Some((size, object.clone(), volume))
     });
     sized.collect()
-}
-
-/// A volume can be used on a node (`spec.nodeAffinity`).
-pub(crate) fn reaches(volume: &PersistentVolume, node: &Node) -> bool {
-    let affinity = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
-    let labels = node.metadata.labels.as_ref();
-    let holds = |requirement: &NodeSelectorRequirement| {
-        let found = labels.and_then(|labels| labels.get(&requirement.key));
-        let values = requirement.values.as_deref().unwrap_or_default();
-        let listed = found.is_some_and(|found| values.contains(found));
-        match requirement.operator.as_str() {
-            "In" => listed,
-            "NotIn" => !listed,
-            "Exists" => found.is_some(),
-            "DoesNotExist" => found.is_none(),
-            _ => false,
-        }
-    };
-    affinity.is_none_or(|affinity| {
-        affinity.node_selector_terms.iter().any(|term| term.match_expressions.iter().flatten().all(holds))
-    })
 }

@@ -7,7 +7,7 @@ use raftsman_api::value::{At, set};
 use raftsman_api::volumes::{CLAIM_PROTECTION, LOCAL_PATH, SELECTED_NODE, VOLUME_PROTECTION};
 use serde_json::{Value, json};
 
-fn claim(name: &str, class: Option<&str>, size: &str) -> Value {
+pub(super) fn claim(name: &str, class: Option<&str>, size: &str) -> Value {
     let mut claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": {"name": name, "namespace": "x", "finalizers": [CLAIM_PROTECTION]},
@@ -20,7 +20,7 @@ fn claim(name: &str, class: Option<&str>, size: &str) -> Value {
     claim
 }
 
-fn volume(name: &str, size: &str, policy: &str) -> Value {
+pub(super) fn volume(name: &str, size: &str, policy: &str) -> Value {
     json!({
         "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name, "finalizers": [VOLUME_PROTECTION]},
         "spec": {
@@ -31,7 +31,7 @@ fn volume(name: &str, size: &str, policy: &str) -> Value {
     })
 }
 
-fn class(name: &str, default: bool) -> Value {
+pub(super) fn class(name: &str, default: bool) -> Value {
     json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
         "metadata": {"name": name, "annotations": {DEFAULT_CLASS: default.to_string()}},
@@ -39,15 +39,15 @@ fn class(name: &str, default: bool) -> Value {
     })
 }
 
-fn at(name: &str) -> Key {
+pub(super) fn at(name: &str) -> Key {
     Key::new(&CLAIMS, "x", name)
 }
 
-fn on(name: &str) -> Key {
+pub(super) fn on(name: &str) -> Key {
     Key::new(&VOLUMES, "", name)
 }
 
-fn phase(cluster: &Cluster, key: &Key) -> String {
+pub(super) fn phase(cluster: &Cluster, key: &Key) -> String {
     cluster.json(key).text("status.phase").to_owned()
 }
 
@@ -113,12 +113,12 @@ fn a_directory_is_made_where_the_first_consumer_runs_and_goes_with_its_claim() {
     let typed = serde_json::from_value(volume).unwrap();
     for (host, reached) in [("host-1", true), ("host-2", false)] {
         let node = serde_json::from_value(json!({"metadata": {"labels": {"kubernetes.io/hostname": host}}})).unwrap();
-        assert_eq!(select::reaches(&typed, &node), reached);
+        assert_eq!(raftsman_api::volumes::is_reachable_from(&typed, &node), reached);
     }
     // In use, it is not removed under its pod.
     cluster.put(json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "user", "namespace": "x"},
-        "spec": {"containers": [], "volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]},
+        "spec": {"nodeName": "n1", "containers": [], "volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]},
         "status": {"phase": "Running"},
     }));
     let json = cluster.json(&at("data"));
@@ -136,6 +136,9 @@ fn what_a_directory_cannot_be_is_refused() {
     for (path, value, why) in [
         ("spec.accessModes", json!(["ReadWriteMany"]), "access mode ReadWriteMany is not supported"),
         ("spec.volumeMode", json!("Block"), "volumeMode Block is not supported"),
+        ("spec.dataSource", json!({"kind": "PersistentVolumeClaim", "name": "a"}), "cannot clone or restore"),
+        ("spec.dataSourceRef", json!({"kind": "VolumeSnapshot", "name": "a"}), "cannot clone or restore"),
+        ("spec.volumeAttributesClassName", json!("gold"), "volumeAttributesClassName is not supported"),
         ("metadata.annotations", json!({SELECTED_NODE: "n9"}), "node \"n9\" cannot serve the claim"),
     ] {
         let mut cluster = Cluster::default();

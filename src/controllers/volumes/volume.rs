@@ -1,13 +1,14 @@
 //! One volume: whose it is, and what becomes of it when its claim is gone.
 
 use super::claim_of;
-use super::select::reaches;
+use super::directory::{self, Reclaim};
+use super::provision::is_directory;
 use crate::fencing::{OUT_OF_SERVICE, is_ready};
 use crate::objects::{self, NODES};
 use crate::{Action, Key, Now, Plan, patch};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use raftsman_api::volumes::{LOCAL_PATH, PROVISIONED_BY, SCRUBBED_BY, VOLUME_PROTECTION};
+use raftsman_api::volumes::{DELETE_ORDER, PROVISIONED_BY, SCRUBBED_BY, VOLUME_PROTECTION, is_reachable_from};
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -22,8 +23,10 @@ enum Held {
     Free,
     /// A claim names it, or is about to.
     Kept,
-    /// Its claim is gone, or has another volume.
+    /// Its claim is gone.
     Released,
+    /// Its claim was bound to another volume.
+    Superseded,
 }
 
 fn held(view: &View, object: &Object, volume: &PersistentVolume) -> Held {
@@ -34,7 +37,7 @@ fn held(view: &View, object: &Object, volume: &PersistentVolume) -> Held {
     };
     match objects::get::<PersistentVolumeClaim>(view, &key) {
         Some((claim, typed)) if *claim.meta.uid == *uid => match super::volume_of(&typed) {
-            Some(other) if other != object.key => Held::Released,
+            Some(other) if other != object.key => Held::Superseded,
             _ => Held::Kept,
         },
         _ => Held::Released,
@@ -62,7 +65,7 @@ pub(super) fn is_down(node: &Node) -> bool {
 fn scrubber(view: &View, volume: &PersistentVolume) -> Option<Option<String>> {
     let nodes = || {
         let all = view.list(&NODES, None).filter_map(|node| Some((node, objects::decode::<Node>(node)?)));
-        all.filter(|(_, node)| is_ready(node) && reaches(volume, node))
+        all.filter(|(_, node)| is_ready(node) && is_reachable_from(volume, node))
     };
     let chosen = volume.metadata.annotations.as_ref().and_then(|all| all.get(SCRUBBED_BY));
     let chosen = chosen.and_then(|chosen| objects::get::<Node>(view, &Key::new(&NODES, "", chosen)));
@@ -73,30 +76,74 @@ fn scrubber(view: &View, volume: &PersistentVolume) -> Option<Option<String>> {
     nodes().next().map(|(node, _)| Some(node.key.name().to_owned()))
 }
 
-pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &PersistentVolume, now: &Now) {
-    let held = held(view, object, volume);
+fn annotate(object: &Object, key: &str, value: Option<String>) -> Action {
+    Action::patch(object, json!({ "metadata": { "annotations": { key: value } } }))
+}
+
+/// Removes the protection finalizer of a terminating volume.
+fn unprotect(object: &Object, volume: &PersistentVolume) -> Option<Action> {
+    let finalizers = volume.metadata.finalizers.as_deref().unwrap_or_default();
+    let rest: Vec<&String> = finalizers.iter().filter(|name| *name != VOLUME_PROTECTION).collect();
+    let protected = rest.len() < finalizers.len();
+    let rest = if rest.is_empty() { Value::Null } else { json!(rest) };
+    protected.then(|| Action::patch(object, json!({ "metadata": { "finalizers": rest } })))
+}
+
+/// Plans a released local-path volume with policy Delete. The protection finalizer holds it until its node has reported.
+fn reclaim_directory(plan: &mut Plan, view: &View, object: &Object, volume: &PersistentVolume) {
+    let warning = match directory::reclaim(view, volume) {
+        Reclaim::Order(order) => return plan.push(annotate(object, DELETE_ORDER, Some(order))),
+        Reclaim::Wait => return,
+        Reclaim::Finish => None,
+        Reclaim::Abandon(why) => Some(objects::event(object, ("v1", "PersistentVolume"), false, "DirectoryKept", why)),
+    };
     if object.meta.deleting {
-        let finalizers = volume.metadata.finalizers.as_deref().unwrap_or_default();
-        if held != Held::Kept && finalizers.iter().any(|name| name == VOLUME_PROTECTION) {
-            let rest: Vec<&String> = finalizers.iter().filter(|name| *name != VOLUME_PROTECTION).collect();
-            let rest = if rest.is_empty() { Value::Null } else { json!(rest) };
-            plan.push(Action::patch(object, json!({ "metadata": { "finalizers": rest } })));
-        }
-        return;
+        plan.chain(unprotect(object, volume).into_iter().collect());
+    } else {
+        plan.push(Action::delete_seen(object));
     }
+    plan.chain(warning.into_iter().collect());
+}
+
+pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &PersistentVolume, now: &Now) {
     let spec = volume.spec.as_ref();
     let status = volume.status.clone().unwrap_or_default();
     let policy = spec.and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref()).unwrap_or("Retain");
-    let ours = spec.and_then(|spec| spec.csi.as_ref()).is_some_and(|csi| csi.driver == LOCAL_PATH);
+    let held = match held(view, object, volume) {
+        // Provisioned in vain, so it holds no data.
+        Held::Superseded if policy == "Delete" && is_provisioned(volume) => Held::Released,
+        held => held,
+    };
+    let deletes_directory = held == Held::Released && policy == "Delete" && is_directory(volume);
+    if !deletes_directory {
+        if volume.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(DELETE_ORDER)) {
+            return plan.push(annotate(object, DELETE_ORDER, None));
+        }
+        // An order to recycle must not outlive the release that it was issued for.
+        let has_scrubber = volume.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(SCRUBBED_BY));
+        if has_scrubber && held != Held::Released {
+            return plan.push(annotate(object, SCRUBBED_BY, None));
+        }
+        if let Some(action) = unprotect(object, volume).filter(|_| object.meta.deleting && held != Held::Kept) {
+            return plan.push(action);
+        }
+    }
+    // A terminating volume changes phase too: an external provisioner deletes its storage only once it is Released.
     let mut message = None;
     let phase = match held {
         Held::Free => "Available",
         Held::Kept => "Bound",
-        Held::Released if policy == "Delete" && ours => {
-            // The node removes the directory when it hears that its volume is gone.
-            plan.push(Action::delete_seen(object));
+        // Its claim never used it: its data is not that claim's to reclaim.
+        Held::Superseded => {
+            return plan.push(Action::patch(object, json!({ "spec": { "claimRef": { "uid": null } } })));
+        }
+        Held::Released if deletes_directory => {
+            if status.phase.as_deref() == Some("Released") {
+                reclaim_directory(plan, view, object, volume);
+            }
             "Released"
         }
+        Held::Released if object.meta.deleting => "Released",
         Held::Released if policy == "Retain" => "Released",
         // Who made it deletes it, when it is said to be released.
         Held::Released if policy == "Delete" && is_provisioned(volume) => "Released",
@@ -105,10 +152,7 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &Persi
                 // It could not be done: somebody has to look.
                 Some("Failed") => return,
                 Some("Released") => match scrubber(view, volume) {
-                    Some(Some(node)) => {
-                        let annotations = json!({ SCRUBBED_BY: node });
-                        plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
-                    }
+                    Some(Some(node)) => plan.push(annotate(object, SCRUBBED_BY, Some(node))),
                     Some(None) => {}
                     None => plan.requeue(NO_NODE),
                 },

@@ -11,7 +11,7 @@ use raftsman_api::kind::read;
 use raftsman_api::load_balancer::{RESERVATIONS, SILENT};
 use raftsman_api::references;
 use raftsman_api::value::{At, list_mut, set};
-use raftsman_api::volumes::{TOKEN_VOLUME, VOLUME_NODE};
+use raftsman_api::volumes::{TOKEN_VOLUME, VOLUME_NODE, is_bound_to};
 use raftsman_proto::v1::{Delete, MasterMessage, Put, Synced, master_message::Message};
 use raftsman_state::{Change, Compacted, Key, Object, Resource, View};
 use serde_json::Value;
@@ -51,6 +51,8 @@ pub struct Feed {
     pods: BTreeMap<Key, BTreeSet<Key>>,
     /// What the node has of these, with the volumes behind the claims and those that are its own.
     sent: BTreeSet<Key>,
+    /// Keys whose changes must wake this feed: `sent`, and volumes that a claim names without being bound to them.
+    watched: BTreeSet<Key>,
     gained: Vec<Key>,
     lost: Vec<Key>,
     /// The node's program mounts pods' tokens.
@@ -64,9 +66,9 @@ pub struct Feed {
 impl Feed {
     /// A feed that has sent nothing.
     pub fn new(node: &str) -> Self {
-        let (pods, sent, gained, lost) = Default::default();
+        let (pods, sent, watched, gained, lost) = Default::default();
         let (policies, beside) = Default::default();
-        Self { node: node.to_owned(), cursor: 0, pods, sent, gained, lost, tokens: true, policies, beside }
+        Self { node: node.to_owned(), cursor: 0, pods, sent, watched, gained, lost, tokens: true, policies, beside }
     }
 
     /// For a program of before there were tokens in pods: it would start none that has one.
@@ -116,8 +118,8 @@ impl Feed {
             self.pods.insert(pod.key.clone(), references(pod));
             out.push(self.put_pod(pod));
         }
-        self.sent = self.needed(view);
-        self.gained = self.sent.iter().cloned().collect();
+        (self.sent, self.watched) = self.needed(view);
+        self.gained = self.watched.iter().cloned().collect();
         // What a pod names comes before the node acts on the pod: it acts after `Synced` only.
         out.extend(self.sent.iter().filter_map(|key| view.get(key)).map(|object| put(object)));
         out.extend(deletes.into_iter().map(|told| from_policies(told, view)));
@@ -175,7 +177,7 @@ impl Feed {
         for change in view.changes_after(&Resource::from("pods"), self.cursor)? {
             self.pod(change, &mut pods);
         }
-        let after = self.needed(view);
+        let (after, watched) = self.needed(view);
         let before = std::mem::replace(&mut self.sent, after);
         for resource in NAMED {
             for change in view.changes_after(&Resource::from(resource), self.cursor)? {
@@ -184,8 +186,9 @@ impl Feed {
                 }
             }
         }
-        self.gained.extend(self.sent.difference(&before).cloned());
-        self.lost.extend(before.difference(&self.sent).cloned());
+        self.gained.extend(watched.difference(&self.watched).cloned());
+        self.lost.extend(self.watched.difference(&watched).cloned());
+        self.watched = watched;
         out.extend(self.sent.difference(&before).filter_map(|key| view.get(key)).map(|object| put(object)));
         out.extend(pods);
         out.extend(before.difference(&self.sent).map(|key| delete(key, view.revision())));
@@ -194,17 +197,25 @@ impl Feed {
 
     /// What the node's pods name, the volumes behind their claims with the Secrets that these name, what else concerns the node of
     /// volumes, and what its resolver must know.
-    fn needed(&self, view: &View) -> BTreeSet<Key> {
+    ///
+    /// Returns the keys to send and the keys to watch.
+    fn needed(&self, view: &View) -> (BTreeSet<Key>, BTreeSet<Key>) {
         let mut needed: BTreeSet<Key> = self.pods.values().flatten().cloned().collect();
         let claims = needed.iter().filter(|key| key.resource.plural() == CLAIMS).filter_map(|key| view.get(key));
-        let volumes: Vec<Key> = claims.filter_map(|claim| volume_of(claim)).collect();
-        let secrets = volumes.iter().filter_map(|key| view.get(key)).flat_map(|volume| secrets_of(volume));
-        needed.extend(secrets);
-        needed.extend(volumes);
+        let named: Vec<(Key, &Arc<Object>)> = claims.filter_map(|claim| Some((volume_of(claim)?, claim))).collect();
+        for (key, claim) in &named {
+            // A claim may name any volume; only the volume's claimRef entitles the node to it and to its Secrets.
+            let Some(volume) = view.get(key) else { continue };
+            if volume.typed(read::<PersistentVolume>).is_ok_and(|typed| is_bound_to(&typed, &claim.meta.uid)) {
+                needed.extend(secrets_of(volume));
+                needed.insert(key.clone());
+            }
+        }
         needed.extend(view.by_index(VOLUME_NODE, &self.node).map(|volume| volume.key.clone()));
         let (namespace, name) = DNS_CONFIG_MAP;
         needed.insert(Key::new(&Resource::from("configmaps"), namespace, name));
-        needed
+        let watched = needed.iter().cloned().chain(named.into_iter().map(|(key, _)| key)).collect();
+        (needed, watched)
     }
 
     fn pod(&mut self, change: &Arc<Change>, out: &mut Vec<MasterMessage>) {

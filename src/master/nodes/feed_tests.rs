@@ -133,7 +133,7 @@ fn a_node_gets_the_volumes_behind_its_claims_and_hears_when_its_own_are_gone() {
             {"name": "d", "persistentVolumeClaim": {"claimName": "data"}},
         ]}}),
     );
-    put(&mut state, "persistentvolumes", "shared", json!({"spec": {}}));
+    put(&mut state, "persistentvolumes", "shared", json!({"spec": {"claimRef": {"uid": "data"}}}));
     let local =
         |node: &str| json!({"spec": {"csi": {"driver": "d", "volumeHandle": "h", "volumeAttributes": {"node": node}}}});
     put(&mut state, "persistentvolumes", "here", local("n1"));
@@ -208,4 +208,25 @@ fn a_node_gets_the_device_claims_of_its_own_pods() {
     put(&mut state, "pods", "p", pod);
     put(&mut state, CLAIMS, "other", json!({"spec": {}}));
     assert_eq!(texts(feed.step(&state.view()).unwrap()), [&format!("put {CLAIMS} made"), "put pods p", "synced"]);
+}
+
+#[test]
+fn a_claim_that_names_a_foreign_volume_gets_neither_the_volume_nor_its_secrets() {
+    let mut state = State::default();
+    let volume = |claim: &str| {
+        let secret = json!({"namespace": "x", "name": "storage-key"});
+        let csi = json!({"driver": "d", "volumeHandle": "h", "nodePublishSecretRef": secret});
+        json!({"spec": {"claimRef": {"namespace": "x", "name": "data", "uid": claim}, "csi": csi}})
+    };
+    put(&mut state, "secrets", "storage-key", json!({}));
+    put(&mut state, "persistentvolumes", "pv", volume("another-claim"));
+    put(&mut state, "persistentvolumeclaims", "data", json!({"spec": {"volumeName": "pv"}}));
+    let volumes = json!([{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]);
+    put(&mut state, "pods", "a", json!({"spec": {"nodeName": "n1", "containers": [], "volumes": volumes}}));
+    let mut feed = Feed::new("n1");
+    assert_eq!(texts(feed.full(&state.view())), ["put pods a", "put persistentvolumeclaims data", "synced"]);
+    assert!(feed.moved().0.contains(&key("persistentvolumes", "pv")), "binding the volume must wake the feed");
+    put(&mut state, "persistentvolumes", "pv", volume("data"));
+    let bound = texts(feed.step(&state.view()).unwrap());
+    assert_eq!(bound, ["put persistentvolumes pv", "put secrets storage-key", "synced"]);
 }

@@ -29,6 +29,8 @@ use tonic::{Request, Response, Status, Streaming};
 const HELLO_WITHIN: Duration = Duration::from_secs(5);
 /// How long a node that has seen a later revision waits for this master to reach it.
 const CATCH_UP: Duration = Duration::from_secs(3);
+/// The same wait for a node that is served afterwards in any case; shorter than the node's timeout for a first response.
+const ROLLBACK_WAIT: Duration = Duration::from_secs(1);
 
 /// What all streams of this master share.
 pub struct NodeStreams {
@@ -160,6 +162,10 @@ impl MastersService {
         let view = store.read().await.map_err(unavailable)?;
         if view.epoch() != hello.epoch || view.revision() >= hello.revision {
             return Ok(view);
+        }
+        if hello.detects_rollback {
+            // A linearizable view stays behind the node only if all masters' disks were rolled back.
+            return Ok(store.at_least(hello.revision, ROLLBACK_WAIT).await.unwrap_or(view));
         }
         store.at_least(hello.revision, CATCH_UP).await.map_err(unavailable)
     }

@@ -1,9 +1,10 @@
 //! What nodes report of storage: the drivers that they have, and what they did to volumes.
 
 use crate::nodes::reports::{Refusal, Reports, answer, target};
+use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::kind::Subresource;
 use raftsman_api::value::{At, remove, set};
-use raftsman_api::volumes::SCRUBBED_BY;
+use raftsman_api::volumes::{DELETE_ORDER, DeleteOrder, LOCAL_PATH, SCRUBBED_BY, directory_node};
 use raftsman_apiserver::write::{Target, WriteOptions};
 use raftsman_proto::v1::{Answer, DriversReport, VolumeReport};
 use raftsman_state::{Key, Resource};
@@ -66,7 +67,10 @@ impl Reports {
         let json: Value = serde_json::from_slice(&held.json)
             .map_err(|error| Refusal::Other(format!("persistentvolume {}: {error}", report.name)))?;
         if report.scrubbed || !report.error.is_empty() {
-            return self.scrubbed(report, &volume).await;
+            return match json.text("spec.csi.driver") {
+                LOCAL_PATH => self.directory_deleted(report, &volume).await,
+                _ => self.scrubbed(report, &volume).await,
+            };
         }
         let claim = json.at("spec.claimRef");
         let (namespace, name, uid) = (claim.text("namespace"), claim.text("name"), claim.text("uid").to_owned());
@@ -77,6 +81,14 @@ impl Reports {
         });
         changed.await?;
         Ok(())
+    }
+
+    /// Records the outcome of a [`DeleteOrder`]. The volume controller then removes the object.
+    async fn directory_deleted(&self, report: &VolumeReport, target: &Target) -> Result<(), Refusal> {
+        let status = target.part(Subresource::Status);
+        let target = if report.scrubbed { target } else { &status };
+        let recorded = self.api.modify(&self.caller, target, |volume| with_delete_outcome(volume, &self.node, report));
+        recorded.await.map(drop).map_err(Refusal::from)
     }
 
     /// A volume to be recycled is anybody's again, or says why not.
@@ -103,6 +115,23 @@ impl Reports {
         });
         failed.await.map(drop).map_err(Refusal::from)
     }
+}
+
+/// The volume after a node's report on its delete order; `None` if this node has no such order or nothing changes.
+fn with_delete_outcome(volume: &Value, node: &str, report: &VolumeReport) -> Option<Value> {
+    let typed: PersistentVolume = serde_json::from_value(volume.clone()).ok()?;
+    let pending = matches!(DeleteOrder::of(&typed), Some(DeleteOrder::Pending(_)));
+    if !pending || directory_node(&typed) != Some(node) || volume.text("metadata.uid") != report.uid {
+        return None;
+    }
+    let mut new = volume.clone();
+    if report.scrubbed {
+        new["metadata"]["annotations"][DELETE_ORDER] = DeleteOrder::Done.annotation(&typed).into();
+    } else {
+        set(&mut new, "status.reason", "VolumeFailedDelete");
+        set(&mut new, "status.message", report.error.as_str());
+    }
+    (new != *volume).then_some(new)
 }
 
 /// The volume is to be recycled, and by this node: what another one says of it comes too late.
@@ -154,6 +183,24 @@ mod tests {
         } });
         assert_eq!(grown(&claim, "2Gi"), expected);
         assert_eq!(grown(&expected, "2Gi"), expected);
+    }
+
+    #[test]
+    fn only_the_node_of_a_directory_completes_its_delete_order() {
+        let csi = json!({ "driver": LOCAL_PATH, "volumeHandle": "h", "volumeAttributes": { "node": "n1" } });
+        let volume = json!({
+            "metadata": { "uid": "pv", "annotations": { DELETE_ORDER: "0/claim" } },
+            "spec": { "persistentVolumeReclaimPolicy": "Delete", "claimRef": { "uid": "claim" }, "csi": csi },
+            "status": { "phase": "Released" },
+        });
+        let done = VolumeReport { uid: "pv".to_owned(), scrubbed: true, ..VolumeReport::default() };
+        let completed = with_delete_outcome(&volume, "n1", &done).unwrap_or_default();
+        assert_eq!(completed["metadata"]["annotations"][DELETE_ORDER], "done/claim");
+        assert_eq!(with_delete_outcome(&volume, "n2", &done), None);
+        let failed = VolumeReport { scrubbed: false, error: "in use".to_owned(), ..done };
+        let waiting = with_delete_outcome(&volume, "n1", &failed).unwrap_or_default();
+        assert_eq!((waiting.text("status.phase"), waiting.text("status.message")), ("Released", "in use"));
+        assert_eq!(with_delete_outcome(&waiting, "n1", &failed), None, "a repeated failure must not wake the node");
     }
 
     #[test]

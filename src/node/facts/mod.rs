@@ -10,4 +10,4 @@ pub use machine::Machine;
 pub use network::{say_reach, say_unavailable};
 pub use node::{allocatable, node_object, says};
 pub use pressure::{say_leaving, say_pressure};
-pub use storage::say_drivers;
+pub use storage::{say_directories, say_drivers};

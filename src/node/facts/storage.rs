@@ -1,6 +1,8 @@
-//! What drivers of volumes have to say of the node. Pure.
+//! What the Node object says about storage. Pure.
 
 use k8s_openapi::api::core::v1::Node;
+use raftsman_api::orphans::{Orphans, REPORT};
+use raftsman_api::volumes::DELETES_ON_ORDER;
 use std::collections::BTreeMap;
 
 /// Annotation: what each driver calls the node.
@@ -16,4 +18,11 @@ pub fn say_drivers(node: &mut Node, (labels, ids): (BTreeMap<String, String>, Op
     if let Some(status) = node.status.as_mut().filter(|_| !in_use.is_empty()) {
         status.volumes_in_use = Some(in_use);
     }
+}
+
+/// Declares that the node deletes directories on order only, and lists its orphans once they are known.
+pub fn say_directories(node: &mut Node, orphans: Option<&Orphans>) {
+    let annotations = node.metadata.annotations.get_or_insert_default();
+    annotations.insert(DELETES_ON_ORDER.to_owned(), "true".to_owned());
+    annotations.extend(orphans.map(|orphans| (REPORT.to_owned(), orphans.annotation())));
 }

@@ -11,7 +11,7 @@ use crate::spec::{needs_app_armor, unlisted_sysctl};
 use crate::stream::Told;
 use crate::world::{Change, Name, World, names, scrubber};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{PersistentVolume, Pod, PodSpec as DeclaredSpec};
+use k8s_openapi::api::core::v1::{Pod, PodSpec as DeclaredSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use raftsman_proto::v1::VolumeReport;
 use raftsman_runtime::border::{PodStatus as Observed, RuntimeEvent};
@@ -49,8 +49,8 @@ pub struct MainLoop {
     workers: HashMap<String, Handle>,
     tasks: JoinSet<()>,
     row: Option<Row>,
-    /// Released volumes that were scrubbed, or are being, until the masters have taken them up.
-    scrubbed: HashSet<String>,
+    /// Released volumes that were scrubbed, or are being, until the masters have taken them up: uids by name.
+    scrubbed: HashMap<String, String>,
     /// Pods that ask for more than there is beside the others, by uid.
     deferred: BTreeSet<String>,
 }
@@ -82,7 +82,7 @@ impl MainLoop {
                 workers: HashMap::new(),
                 tasks: JoinSet::new(),
                 row: None,
-                scrubbed: HashSet::new(),
+                scrubbed: HashMap::new(),
                 deferred: BTreeSet::new(),
             },
             networking,
@@ -132,6 +132,7 @@ impl MainLoop {
             Told::Statics(pods) => self.statics(pods),
             Told::Synced(row) => {
                 self.tend_mirrors();
+                self.shared.volumes.directories.wake();
                 let going = self.clean().await;
                 self.row = Some(Row { number: row, going, since: Instant::now() });
                 self.open();
@@ -163,16 +164,16 @@ impl MainLoop {
             Change::Pod(name) => {
                 self.pod_changed(name);
                 self.tend_mirror(name);
+                self.shared.volumes.directories.wake();
             }
             Change::Secret(_) | Change::ConfigMap(_) | Change::Trust | Change::Claim(_) => self.content_changed(change),
             Change::Driver(_) => {
                 self.shared.volumes.drivers.tell();
                 self.content_changed(change);
             }
-            Change::Scrub(name) => self.scrub(name),
-            Change::VolumeGone(volume) => {
-                self.scrubbed.remove(volume.metadata.uid.as_deref().unwrap_or_default());
-                self.discard(volume);
+            Change::Volume(name) => {
+                self.scrub(name);
+                self.shared.volumes.directories.wake();
             }
             Change::Node(name) if *name == self.shared.config.name => self.shared.own_node.notify_one(),
             Change::Service(_) | Change::Node(_) | Change::Address(_) => {}
@@ -203,30 +204,15 @@ impl MainLoop {
         }
     }
 
-    /// A volume was deleted: the directory that it was may go with it.
-    fn discard(&self, volume: &PersistentVolume) {
-        let (volume, node, local) =
-            (volume.clone(), self.shared.config.name.clone(), self.shared.volumes.local.clone());
-        tokio::spawn(async move {
-            match blocking(move || crate::volumes::discard(&volume, &node, &local)).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => {
-                    tracing::warn!(%error, "the directory of a deleted volume is not removed: remove it by hand");
-                }
-                Err(panic) => drop(panic.log("", "removing the directory of a deleted volume")),
-            }
-        });
-    }
-
     /// Removes what is on a released volume, once: it may have another claim as soon as the masters hear of that.
     fn scrub(&mut self, name: &str) {
-        let Some(volume) = self.shared.world.read().volume(name).cloned() else { return };
-        let uid = volume.metadata.uid.clone().unwrap_or_default();
-        if scrubber(&volume) != Some(&self.shared.config.name) {
-            self.scrubbed.remove(&uid);
+        let volume = self.shared.world.read().volume(name).cloned();
+        let Some(volume) = volume.filter(|volume| scrubber(volume) == Some(&self.shared.config.name)) else {
+            self.scrubbed.remove(name);
             return;
-        }
-        if !self.scrubbed.insert(uid.clone()) {
+        };
+        let uid = volume.metadata.uid.clone().unwrap_or_default();
+        if self.scrubbed.insert(name.to_owned(), uid.clone()).as_ref() == Some(&uid) {
             return;
         }
         let (shared, name) = (Arc::clone(&self.shared), name.to_owned());
@@ -387,6 +373,7 @@ impl MainLoop {
         };
         let name = self.workers.remove(&uid).map(|handle| handle.name).unwrap_or_default();
         self.deferred.remove(&uid);
+        self.shared.volumes.directories.wake();
         self.ask_again();
         if self.shared.world.read().is_static(&name) {
             self.pod_changed(&name);

@@ -3,6 +3,7 @@
 mod adopt;
 mod carrying;
 mod devices;
+mod directories;
 mod drivers;
 mod ending;
 mod env_files;
@@ -27,6 +28,7 @@ mod words;
 mod worker;
 
 pub use carrying::Carrying;
+pub use directories::tend_directories;
 #[cfg(test)]
 pub use host_ports::host_ports;
 pub use host_ports::kept as kept_host_ports;

@@ -20,13 +20,13 @@ use tokio::sync::oneshot;
 pub struct Position {
     /// The highest revision seen.
     pub revision: u64,
-    /// Its epoch; 0: none seen.
+    /// The epoch of the last complete sync. A cluster that was never restored has epoch 0.
     pub epoch: u64,
     /// Masters that were learnt.
     pub masters: Vec<String>,
     /// How many of them vote; 0: nobody has said so.
     pub voters: usize,
-    /// Pods that masters of a new epoch do not know: kept until told.
+    /// Orphaned pods: restored masters do not know them, and they run until their removal is ordered.
     pub kept: BTreeSet<Name>,
 }
 

@@ -7,6 +7,7 @@ use crate::world::{Carriers, Change, Name, Silent, World};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
+use raftsman_api::orphans::ordered_removals;
 use raftsman_proto::v1::{Delete, MasterList, Put, Synced, Welcome};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,6 +32,20 @@ pub enum Told {
 
 type Key = (String, Name);
 
+const PODS: &str = "pods";
+const VOLUMES: &str = "persistentvolumes";
+
+/// A stream's full sync, from `Welcome` to the first `Synced`.
+struct FullSync {
+    /// The masters' epoch. It is stored only when the sync completes, so an interrupted sync hides no restore.
+    epoch: u64,
+    /// The highest revision seen before this stream.
+    earlier_revision: u64,
+    seen: BTreeSet<Key>,
+    /// UIDs that the masters answered as gone. Only the complete sync tells whether these pods are orphans.
+    gone: Vec<String>,
+}
+
 /// The desired state and where it stands.
 pub struct Desired {
     world: Arc<RwLock<World>>,
@@ -38,9 +53,9 @@ pub struct Desired {
     position: Position,
     kept_at: u64,
     known: BTreeSet<Key>,
-    /// Seen on this stream, until its first `Synced`.
-    seen: Option<BTreeSet<Key>>,
-    new_epoch: bool,
+    sync: Option<FullSync>,
+    /// Objects that the masters no longer send, and that orphaned pods need to restart their containers.
+    retained: BTreeSet<Key>,
     /// This stream's master knows network policies.
     policies: bool,
     /// The row of renewals in which this stream began.
@@ -79,8 +94,8 @@ impl Desired {
             position,
             kept_at,
             known,
-            seen: None,
-            new_epoch: false,
+            sync: None,
+            retained: BTreeSet::new(),
             policies: false,
             row: 0,
             pending,
@@ -108,7 +123,7 @@ impl Desired {
 
     /// The masters have told everything on this stream.
     pub fn is_complete(&self) -> bool {
-        self.seen.is_none()
+        self.sync.is_none()
     }
 
     /// Revision, epoch and masters.
@@ -119,18 +134,10 @@ impl Desired {
     /// A new stream begins.
     pub fn connected(&mut self, welcome: &Welcome, row: u32) {
         self.row = row;
-        self.seen = Some(BTreeSet::new());
+        let (epoch, earlier_revision) = (welcome.epoch, self.position.revision);
+        self.sync = Some(FullSync { epoch, earlier_revision, seen: BTreeSet::new(), gone: Vec::new() });
+        self.mark_stale();
         self.policies = false;
-        self.new_epoch = self.position.epoch != 0 && self.position.epoch != welcome.epoch;
-        if self.new_epoch {
-            tracing::warn!(
-                old = self.position.epoch,
-                new = welcome.epoch,
-                "the masters were restored: unknown pods are kept"
-            );
-            self.position.revision = 0;
-        }
-        self.position.epoch = welcome.epoch;
         self.know(&welcome.masters, welcome.voters);
         self.cache.position(&self.position);
     }
@@ -157,13 +164,23 @@ impl Desired {
 
     /// The stream has ended: what was not synced yet counts for nothing.
     pub fn disconnected(&mut self) {
-        self.seen = None;
+        self.sync = None;
+        self.mark_stale();
         self.tell();
         self.keep_position();
     }
 
+    fn mark_stale(&self) {
+        let mut world = self.world.write();
+        world.freshness.epoch = None;
+        world.freshness.volumes.clear();
+    }
+
     fn saw(&mut self, revision: u64) {
-        self.position.revision = self.position.revision.max(revision);
+        // Revisions of different epochs do not compare.
+        if self.sync.as_ref().is_none_or(|sync| sync.epoch == self.position.epoch) {
+            self.position.revision = self.position.revision.max(revision);
+        }
     }
 
     /// A batch is complete.
@@ -189,25 +206,35 @@ impl Desired {
             Ok(taken) => taken.map_err(|error| error.to_string()),
             Err(panic) => Err(panic.log("", "reading an object").to_string()),
         };
+        let key = (put.resource, name);
+        // Even an unreadable object exists, so its absence from the world means nothing.
+        if let Some(sync) = &mut self.sync {
+            sync.seen.insert(key.clone());
+        }
+        self.set_current(&key, changes.is_ok());
         match changes {
             Ok(changes) => {
-                self.cache.put(&put.resource, &name, put.json);
-                if put.resource == "pods" {
-                    self.position.kept.remove(&name);
+                self.cache.put(&key.0, &key.1, put.json);
+                if key.0 == PODS {
+                    self.position.kept.remove(&key.1);
                 }
-                let key = (put.resource, name);
-                if let Some(seen) = &mut self.seen {
-                    seen.insert(key.clone());
-                }
+                self.retained.remove(&key);
                 self.known.insert(key);
                 self.pending.extend(changes);
             }
             Err(error) => {
-                tracing::error!(resource = put.resource, name = ?name, error, "a master sent an object that cannot be read");
-                // It exists, so its absence from the world means nothing.
-                if let Some(seen) = &mut self.seen {
-                    seen.insert((put.resource, name));
-                }
+                tracing::error!(resource = key.0, name = ?key.1, error, "a master sent an object that cannot be read");
+            }
+        }
+    }
+
+    fn set_current(&self, (resource, (_, name)): &Key, current: bool) {
+        if resource == VOLUMES {
+            let mut world = self.world.write();
+            if current {
+                world.freshness.volumes.insert(name.clone());
+            } else {
+                world.freshness.volumes.remove(name);
             }
         }
     }
@@ -215,29 +242,73 @@ impl Desired {
     /// An object that is gone.
     pub fn delete(&mut self, delete: Delete) {
         self.saw(delete.revision);
-        let name = (delete.namespace, delete.name);
-        self.position.kept.remove(&name);
-        self.forget(&(delete.resource, name));
+        self.forget(&(delete.resource, (delete.namespace, delete.name)));
     }
 
+    /// Drops an object, unless an orphaned pod needs it.
     fn forget(&mut self, key: &Key) {
+        self.set_current(key, false);
+        if key.0 == PODS {
+            self.position.kept.remove(&key.1);
+        } else if self.orphans_need(key) {
+            self.retained.insert(key.clone());
+            self.pending.extend((key.0 == VOLUMES).then(|| Change::Volume(key.1.1.clone())));
+            return;
+        }
         self.known.remove(key);
-        if let Some(seen) = &mut self.seen {
-            seen.remove(key);
+        if let Some(sync) = &mut self.sync {
+            sync.seen.remove(key);
         }
         self.cache.remove(&key.0, &key.1);
         let changes = self.world.write().delete(&key.0, &key.1);
         self.pending.extend(changes);
     }
 
+    fn orphans_need(&self, (resource, name): &Key) -> bool {
+        let world = self.world.read();
+        let mut orphans = self.position.kept.iter().filter_map(|orphan| world.pod(orphan));
+        orphans.any(|pod| world.is_needed_by(pod, resource, name))
+    }
+
+    /// Terminates the orphaned pods that the Node object orders removed, and drops what only they needed.
+    fn tend_orphans(&mut self) {
+        let world = self.world.read();
+        let is_ordered = |name: &Name| {
+            let pod = world.pod(name)?;
+            let node = world.node(pod.spec.as_ref()?.node_name.as_deref()?)?;
+            Some(ordered_removals(node).contains(pod.metadata.uid.as_deref()?))
+        };
+        let ordered: Vec<Name> =
+            self.position.kept.iter().filter(|name| is_ordered(name) == Some(true)).cloned().collect();
+        drop(world);
+        for name in ordered {
+            tracing::info!(namespace = name.0, name = name.1, "terminating an orphaned pod as ordered");
+            self.forget(&(PODS.to_owned(), name));
+        }
+        if self.world.read().freshness.orphaned_pods != self.position.kept {
+            self.world.write().freshness.orphaned_pods.clone_from(&self.position.kept);
+            for key in std::mem::take(&mut self.retained) {
+                self.forget(&key);
+            }
+            self.cache.position(&self.position);
+        }
+    }
+
+    /// Whether a pod that restored masters lack is kept: not a static pod's mirror, nor a pod that was already deleted.
+    fn may_be_orphan(&self, name: &Name) -> bool {
+        let world = self.world.read();
+        !world.is_static(name) && world.pod(name).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none())
+    }
+
     /// Everything up to this revision was sent.
     pub fn synced(&mut self, synced: &Synced) {
-        self.saw(synced.revision);
-        let Some(seen) = self.seen.take() else {
+        let Some(sync) = self.sync.take() else {
+            self.saw(synced.revision);
+            self.tend_orphans();
             self.tell();
             return;
         };
-        let mut absent: Vec<Key> = self.known.difference(&seen).cloned().collect();
+        let mut absent: Vec<Key> = self.known.difference(&sync.seen).cloned().collect();
         if !self.policies {
             tracing::warn!(
                 "this master's program knows nothing of network policies: those that were told before stay in force, \
@@ -245,28 +316,32 @@ impl Desired {
             );
             absent.retain(|(resource, _)| resource != POLICIES && resource != ADDRESSES);
         }
-        for key in absent {
-            let pod = key.0 == "pods";
-            if pod && (self.new_epoch || self.position.kept.contains(&key.1)) {
-                self.position.kept.insert(key.1);
-                continue;
-            }
-            let volume = key.0 == "persistentvolumes";
-            self.forget(&key);
-            if volume && self.new_epoch {
-                // Masters that were restored from a backup may not know it yet or any more: its data stays.
-                self.pending.retain(|change| !matches!(change, Change::VolumeGone(_)));
-            }
+        // A lower revision in the same epoch means that all masters' disks were rolled back.
+        let restored = sync.epoch != self.position.epoch || synced.revision < sync.earlier_revision;
+        let is_orphan = |name: &Name| (restored || self.position.kept.contains(name)) && self.may_be_orphan(name);
+        let (orphans, gone): (Vec<Key>, Vec<Key>) =
+            absent.into_iter().partition(|key| key.0 == PODS && is_orphan(&key.1));
+        if restored && !orphans.is_empty() {
+            let (old, new, pods) = (self.position.epoch, sync.epoch, orphans.len());
+            tracing::warn!(old, new, pods, "the masters were restored; keeping pods that they do not know");
         }
-        self.new_epoch = false;
+        self.position.kept = orphans.into_iter().map(|(_, name)| name).collect();
+        (self.position.epoch, self.position.revision) = (sync.epoch, synced.revision);
+        gone.iter().for_each(|key| self.forget(key));
+        self.tend_orphans();
+        self.world.write().freshness.epoch = Some(sync.epoch);
         self.tell();
         self.cache.position(&self.position);
         self.kept_at = self.position.revision;
+        sync.gone.into_iter().for_each(|uid| self.gone(uid));
         let _ = self.told.send(Told::Synced(self.row));
     }
 
-    /// The masters do not have this pod. One that is kept for a new epoch stays until it is deleted in so many words.
-    pub fn gone(&self, uid: String) {
+    /// The masters do not have this pod. An orphaned pod stays until its removal is ordered.
+    pub fn gone(&mut self, uid: String) {
+        if let Some(sync) = &mut self.sync {
+            return sync.gone.push(uid);
+        }
         let kept = |name: &Name| self.position.kept.contains(name);
         if self.world.read().pods().any(|(name, pod)| pod.metadata.uid.as_ref() == Some(&uid) && kept(name)) {
             return;

@@ -5,6 +5,7 @@ use super::{Cache, Desired, Told};
 use crate::world::{Change, Name, World};
 use parking_lot::RwLock;
 use raftsman_proto::v1::{Delete, MasterList, Put, Synced, Welcome};
+use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -123,4 +124,93 @@ async fn after_a_restore_unknown_pods_stay_until_told() {
     });
     desired.synced(&Synced { revision: 8 });
     assert!(pods(&world).is_empty());
+}
+
+fn object(resource: &str, namespace: &str, name: &str, json: Value) -> Put {
+    Put { namespace: namespace.to_owned(), json: json.to_string().into(), ..put(resource, name, 1) }
+}
+
+/// A node that has synced pod `a`, which needs Secret `s`, at revision 50 of an epoch.
+fn with_pod(dir: &Path, epoch: u64) -> (Desired, Arc<RwLock<World>>, mpsc::UnboundedReceiver<Told>) {
+    let (mut desired, world, mut told) = open(dir);
+    desired.connected(&welcome(epoch), 1);
+    let spec = json!({"nodeName": "n1", "containers": [], "imagePullSecrets": [{"name": "s"}]});
+    desired.put(object("pods", "ns", "a", json!({"metadata": {"namespace": "ns", "uid": "a"}, "spec": spec})));
+    desired.put(put("secrets", "s", 1));
+    desired.synced(&Synced { revision: 50 });
+    desired.disconnected();
+    while told.try_recv().is_ok() {}
+    (desired, world, told)
+}
+
+#[tokio::test]
+async fn a_first_restore_and_a_rollback_keep_unknown_pods() {
+    for (epoch, revision, kept) in [(7, 1000, true), (0, 20, true), (0, 60, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut desired, world, _told) = with_pod(dir.path(), 0);
+        desired.connected(&welcome(epoch), 1);
+        desired.synced(&Synced { revision });
+        let survivors = (pods(&world).len(), world.read().secret("ns", "s").is_some());
+        assert_eq!(survivors, (usize::from(kept), kept), "epoch {epoch}, revision {revision}");
+        assert_eq!((desired.position().epoch, desired.position().revision), (epoch, revision));
+    }
+}
+
+#[tokio::test]
+async fn an_interrupted_sync_hides_no_restore_even_across_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut desired, ..) = with_pod(dir.path(), 3);
+    desired.connected(&welcome(7), 1);
+    desired.put(put("services", "web", 1000));
+    desired.disconnected();
+    desired.flush().await;
+    let (mut desired, world, mut told) = open(dir.path());
+    desired.connected(&welcome(7), 1);
+    // The answer to a status report may overtake the sync.
+    desired.gone("a".to_owned());
+    desired.synced(&Synced { revision: 1000 });
+    assert_eq!(pods(&world), ["a"]);
+    assert!(std::iter::from_fn(|| told.try_recv().ok()).all(|news| news != Told::Gone("a".to_owned())));
+}
+
+#[tokio::test]
+async fn an_orphaned_pod_ends_only_when_its_node_object_names_its_uid() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut desired, world, _told) = with_pod(dir.path(), 0);
+    desired.connected(&welcome(7), 1);
+    desired.synced(&Synced { revision: 1000 });
+    desired.delete(Delete {
+        resource: "services".to_owned(),
+        namespace: "ns".to_owned(),
+        name: "a".to_owned(),
+        revision: 1001,
+    });
+    for (order, kept) in [("other", true), ("other,a", false)] {
+        let annotations = json!({raftsman_api::orphans::REMOVE_PODS: order});
+        desired.put(object("nodes", "", "n1", json!({"metadata": {"annotations": annotations}})));
+        desired.synced(&Synced { revision: 1002 });
+        let world = world.read();
+        let left = [world.pod(&name("a")).is_some(), world.secret("ns", "s").is_some()];
+        assert_eq!((left, world.freshness.orphaned_pods.len()), ([kept; 2], usize::from(kept)), "{order}");
+    }
+}
+
+#[tokio::test]
+async fn volumes_are_current_only_on_the_stream_that_sent_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut desired, world, _told) = open(dir.path());
+    let current = || {
+        let world = world.read();
+        (world.freshness.epoch, world.current_volumes().count())
+    };
+    desired.connected(&welcome(7), 1);
+    desired.put(object("persistentvolumes", "", "pv", json!({})));
+    assert_eq!(current().0, None);
+    desired.synced(&Synced { revision: 1 });
+    assert_eq!(current(), (Some(7), 1));
+    desired.put(object("persistentvolumes", "", "pv", json!({"spec": 3})));
+    assert_eq!(current(), (Some(7), 0), "the earlier version of an unreadable volume is stale");
+    desired.put(object("persistentvolumes", "", "pv", json!({})));
+    desired.disconnected();
+    assert_eq!(current(), (None, 0));
 }

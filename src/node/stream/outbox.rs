@@ -203,6 +203,7 @@ impl Outbox {
         let key = inner.pending.iter().find(|(_, pending)| pending.sequence == sequence).map(|(key, _)| key.clone())?;
         let uid = key.0.clone();
         if gone || (error.is_empty() && key.1 == Subject::Gone) {
+            inner.pending.remove(&(uid.clone(), Subject::Volume));
             inner.pending.remove(&(uid.clone(), Subject::Status));
             inner.pending.remove(&(uid.clone(), Subject::Admission));
             inner.pending.remove(&(uid.clone(), Subject::Gone));

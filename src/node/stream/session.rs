@@ -63,7 +63,15 @@ pub async fn session(speaker: &Speaker<'_>, channel: Channel, desired: &mut Desi
     let position = desired.position();
     let (revision, epoch) = (position.revision, position.epoch);
     let (cluster_id, node) = (speaker.cluster_id.to_owned(), speaker.node.to_owned());
-    let hello = Hello { cluster_id, node, revision, epoch, mounts_tokens: true, enforces_policies: true };
+    let hello = Hello {
+        cluster_id,
+        node,
+        revision,
+        epoch,
+        mounts_tokens: true,
+        enforces_policies: true,
+        detects_rollback: true,
+    };
     let mut beats = Beats::new(speaker.node, desired.carriers());
     send(Message::Hello(hello));
     send(Message::Heartbeat(Heartbeat { sequence: beats.next() }));

@@ -11,7 +11,7 @@ use crate::world::{World, claim_of};
 use k8s_openapi::api::core::v1::{
     HostPathVolumeSource, LocalVolumeSource, PersistentVolume, PersistentVolumeClaim, Pod, Volume as Declared,
 };
-use raftsman_api::volumes::LOCAL_PATH;
+use raftsman_api::volumes::{LOCAL_PATH, directory_name, is_bound_to, is_owned_by, is_reachable_from};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,10 +25,10 @@ struct Local {
 
 impl Volume for Local {
     fn set_up(&self, context: &Context, content: &Content) -> Result<PathBuf, VolumeError> {
-        // Unlike a hostPath it must be there.
+        // Unlike a hostPath it must exist: a directory created in its place would put the data on the wrong disk.
         let kind = if self.block { "BlockDevice" } else { "Directory" };
-        let kind = Some(kind.to_owned()).filter(|_| self.block || self.source.fs_type.is_none());
-        HostPath(HostPathVolumeSource { path: self.source.path.clone(), type_: kind }).set_up(context, content)
+        HostPath(HostPathVolumeSource { path: self.source.path.clone(), type_: Some(kind.to_owned()) })
+            .set_up(context, content)
     }
 
     fn is_shared(&self, _context: &Context) -> bool {
@@ -54,22 +54,72 @@ pub(super) fn is_in_use(claim: &str, pod: &Pod, world: &World) -> bool {
 
 type Bound = (Arc<PersistentVolumeClaim>, Arc<PersistentVolume>);
 
-/// A claim of the pod's namespace, and the volume behind it.
-fn bound(name: &str, pod: &Pod, world: &World) -> Result<Bound, VolumeError> {
+/// The claim that a volume of the pod names, if the pod may use it.
+fn usable_claim<'a>(
+    declared: &Declared,
+    pod: &Pod,
+    world: &'a World,
+) -> Result<&'a Arc<PersistentVolumeClaim>, VolumeError> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let claim =
-        world.claim(namespace, name).ok_or_else(|| VolumeError(format!("persistentvolumeclaim {name:?} not found")))?;
-    let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref()).filter(|name| !name.is_empty());
+    let name = claim_of(pod, declared).unwrap_or_default();
+    let claim = world
+        .claim(namespace, &name)
+        .ok_or_else(|| VolumeError(format!("persistentvolumeclaim {name:?} not found")))?;
+    if declared.ephemeral.is_some() && !is_owned_by(claim, pod) {
+        return Err(VolumeError(format!("PVC {namespace}/{name} was not created for this pod (pod is not owner)")));
+    }
+    Ok(claim)
+}
+
+fn phase(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.status.as_ref()?.phase.as_deref()
+}
+
+/// The claim that a volume of the pod names, and its volume. Both must confirm the binding.
+fn bound(declared: &Declared, pod: &Pod, world: &World) -> Result<Bound, VolumeError> {
+    let claim = usable_claim(declared, pod, world)?;
+    let name = claim.metadata.name.as_deref().unwrap_or_default();
+    let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
+    let volume = volume.filter(|volume| !volume.is_empty() && phase(claim) == Some("Bound"));
     let volume = volume.ok_or_else(|| VolumeError(format!("PersistentVolumeClaim {name:?} is not bound")))?;
     let found = world
         .volume(volume)
         .ok_or_else(|| VolumeError(format!("persistentvolume {volume:?} of claim {name:?} not found")))?;
+    if !claim.metadata.uid.as_deref().is_some_and(|uid| is_bound_to(found, uid)) {
+        return Err(VolumeError(format!(
+            "persistentvolume {volume:?} is not bound to claim {name:?}: see its claimRef"
+        )));
+    }
     Ok((Arc::clone(claim), Arc::clone(found)))
 }
 
+/// The local-path directories that a pod uses.
+pub(super) fn directories<'a>(pod: &'a Pod, world: &'a World) -> impl Iterator<Item = String> + 'a {
+    let bound = volumes(pod, world).filter_map(|(_, (_, volume))| directory_name(&volume).map(str::to_owned));
+    // A provisioned directory has the name of its volume, which a claim remembers after the volume was removed by force.
+    let declared = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let claims = declared.filter_map(move |declared| usable_claim(declared, pod, world).ok());
+    let lost = claims.filter(|claim| phase(claim) == Some("Lost"));
+    bound.chain(lost.filter_map(|claim| claim.spec.as_ref()?.volume_name.clone()))
+}
+
+/// The UID of the PersistentVolume behind a volume of the pod, if only one pod may use it.
+pub(super) fn exclusive_volume(declared: &Declared, pod: &Pod, world: &World) -> Option<String> {
+    let (_, volume) = bound(declared, pod, world).ok()?;
+    let exclusive = volume.spec.as_ref()?.access_modes.iter().flatten().any(|mode| mode == "ReadWriteOncePod");
+    volume.metadata.uid.clone().filter(|_| exclusive)
+}
+
 /// The volume behind a claim.
-pub(super) fn resolve(name: &str, read_only: bool, pod: &Pod, world: &World) -> Result<Box<dyn Volume>, VolumeError> {
-    let (claim, volume) = bound(name, pod, world)?;
+pub(super) fn resolve(declared: &Declared, pod: &Pod, world: &World) -> Result<Box<dyn Volume>, VolumeError> {
+    let (claim, volume) = bound(declared, pod, world)?;
+    // A pod with `nodeName` bypasses the scheduler, and would find an empty directory instead of its data.
+    let node = pod.spec.as_ref().and_then(|spec| world.node(spec.node_name.as_deref()?));
+    if node.is_some_and(|node| !is_reachable_from(&volume, node)) {
+        let name = volume.metadata.name.as_deref().unwrap_or_default();
+        return Err(VolumeError(format!("this node does not match the nodeAffinity of persistentvolume {name:?}")));
+    }
+    let read_only = declared.persistent_volume_claim.as_ref().and_then(|source| source.read_only) == Some(true);
     let spec = volume.spec.clone().unwrap_or_default();
     if let Some(source) = spec.host_path {
         return Ok(Box::new(HostPath(source)));
@@ -102,7 +152,7 @@ fn volumes<'a>(pod: &'a Pod, world: &'a World) -> impl Iterator<Item = (&'a Decl
     let used = names(pod);
     let declared = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let used = declared.filter(move |volume| used.contains(&volume.name));
-    used.filter_map(move |declared| Some((declared, bound(&claim_of(pod, declared)?, pod, world).ok()?)))
+    used.filter_map(move |declared| Some((declared, bound(declared, pod, world).ok()?)))
 }
 
 /// Something that the pod has to wait for before its volumes can be prepared, and that others are at: no fault of anybody's.

@@ -81,7 +81,8 @@ impl Volume for EmptyDir {
         if !new {
             return Ok(dir.clone());
         }
-        let mut mode = 0o777;
+        // The kubelet leaves a tmpfs the sticky bit that the kernel gives it.
+        let mut mode = if self.0.medium.as_deref() == Some("Memory") { 0o1777 } else { 0o777 };
         if let Some(group) = context.fs_group {
             chown(dir, None, Some(group)).map_err(|error| VolumeError::io(dir, error))?;
             mode |= 0o2000;

@@ -7,13 +7,16 @@ mod config_map;
 mod content;
 mod csi;
 mod devices;
+mod directories;
 mod downward;
 mod empty_dir;
+mod exclusive;
 mod git_repo;
 mod host_path;
 mod image;
 mod kubelet;
 mod local_path;
+mod mount_table;
 mod mounts;
 mod nfs;
 mod ownership;
@@ -30,10 +33,10 @@ pub use claim::{asks, awaited, has_drivers};
 pub use content::{Content, File};
 pub use csi::{Drivers, attend};
 pub use devices::devices;
+pub use directories::{Deletion, Directories};
 pub use empty_dir::limits;
 pub use image::images;
 pub use kubelet::KubeletDir;
-pub use local_path::discard;
 pub use mounts::bind;
 pub use scrub::scrub;
 pub use set::{names, on_disk, place, refresh, set_up};
@@ -43,6 +46,7 @@ use crate::spec::Facts;
 use crate::tokens::Issued;
 use crate::world::{World, claim_of};
 use k8s_openapi::api::core::v1::{Pod, Volume as Declared};
+use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -61,16 +65,21 @@ impl VolumeError {
 pub struct Host {
     /// Where this node keeps directories that are persistent volumes; they do not go with any pod.
     pub local: PathBuf,
+    /// The state of those directories.
+    pub directories: Directories,
     /// The kubelet's directory.
     pub kubelet: KubeletDir,
     /// Drivers of volumes.
     pub drivers: Arc<Drivers>,
+    /// Serializes the acquisition of ReadWriteOncePod volumes.
+    exclusive: Mutex<()>,
 }
 
 impl Host {
     /// With these directories, and no driver yet.
     pub fn new(local: PathBuf, kubelet: KubeletDir) -> Self {
-        Self { local, drivers: Arc::new(Drivers::new(kubelet.clone())), kubelet }
+        let (directories, exclusive) = Default::default();
+        Self { local, directories, drivers: Arc::new(Drivers::new(kubelet.clone())), kubelet, exclusive }
     }
 }
 
@@ -136,9 +145,8 @@ pub trait Volume: Send + Sync {
 /// # Errors
 /// The type is not supported, or a claim leads to no volume.
 pub fn of(declared: &Declared, pod: &Pod, world: &World) -> Result<Box<dyn Volume>, VolumeError> {
-    if let Some(name) = claim_of(pod, declared) {
-        let read_only = declared.persistent_volume_claim.as_ref().and_then(|source| source.read_only);
-        return claim::resolve(&name, read_only == Some(true), pod, world);
+    if claim_of(pod, declared).is_some() {
+        return claim::resolve(declared, pod, world);
     }
     if let Some(source) = &declared.csi {
         return Ok(Box::new(csi::CsiVolume::own(source, &declared.name, pod, world)?));
@@ -180,5 +188,9 @@ pub fn of(declared: &Declared, pod: &Pod, world: &World) -> Result<Box<dyn Volum
     }
 }
 
+#[cfg(test)]
+mod access_tests;
+#[cfg(test)]
+mod directories_tests;
 #[cfg(test)]
 mod volumes_tests;

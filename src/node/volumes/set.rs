@@ -1,7 +1,7 @@
 //! All volumes of a pod.
 
 use super::ownership::Share;
-use super::{Context, Host, VolumeError, claim, of};
+use super::{Context, Host, VolumeError, claim, exclusive, of};
 use crate::spec::Facts;
 use crate::tokens::Issued;
 use crate::world::{World, claim_of};
@@ -84,6 +84,10 @@ fn prepare(
         let volume = of(declared, pod, &world.read()).map_err(named)?;
         if only_live && !volume.live() {
             continue;
+        }
+        let exclusive_volume = claim::exclusive_volume(declared, pod, &world.read());
+        if let Some(uid) = exclusive_volume {
+            exclusive::acquire(host, dir, &uid).map_err(named)?;
         }
         let context = Context {
             pod: Arc::clone(pod),

@@ -18,7 +18,7 @@ pub(super) fn facts() -> Facts {
     Facts { host_ips: ip.into(), pod_ips: Vec::new(), memory: 1, allocatable: Default::default() }
 }
 
-fn host(dir: &Path) -> Arc<Host> {
+pub(super) fn host(dir: &Path) -> Arc<Host> {
     Arc::new(Host::new(dir.join("local"), KubeletDir::new(Some(dir.join("kubelet")))))
 }
 
@@ -29,7 +29,7 @@ pub(super) fn context(dir: &Path, name: &str) -> Context {
     Context { pod: Arc::default(), facts: facts(), dir, host, fs_group: None, tokens }
 }
 
-fn pod(volumes: Value) -> Arc<Pod> {
+pub(super) fn pod(volumes: Value) -> Arc<Pod> {
     let mounts: Vec<Value> = volumes
         .as_array()
         .unwrap()
@@ -161,7 +161,7 @@ fn an_empty_dir_keeps_what_is_in_it() {
 }
 
 /// Unmounts what a test has mounted there.
-struct Mounted(std::path::PathBuf);
+pub(super) struct Mounted(pub std::path::PathBuf);
 
 impl Drop for Mounted {
     fn drop(&mut self) {
@@ -254,9 +254,11 @@ fn a_half_written_version_is_no_version() {
 fn volume_and_claim(world: &RwLock<World>, source: Value, bound: bool) {
     let mut spec = source;
     spec["accessModes"] = json!(["ReadWriteOnce"]);
+    spec["claimRef"] = json!({"namespace": "ns", "name": "data", "uid": "c"});
     let volume = json!({"metadata": {"name": "pv"}, "spec": spec});
     let name = if bound { "pv" } else { "" };
-    let claim = json!({"metadata": {"name": "data", "namespace": "ns"}, "spec": {"volumeName": name}});
+    let claim = json!({"metadata": {"name": "data", "namespace": "ns", "uid": "c"}, "spec": {"volumeName": name},
+        "status": {"phase": "Bound"}});
     let mut world = world.write();
     world.put("persistentvolumes", &(String::new(), "pv".to_owned()), &serde_json::to_vec(&volume).unwrap()).unwrap();
     let name = ("ns".to_owned(), "data".to_owned());
@@ -297,44 +299,6 @@ fn a_claim_leads_to_its_volume() {
     let outside = json!({"csi": {"driver": raftsman_api::volumes::LOCAL_PATH, "volumeHandle": "../etc"}});
     volume_and_claim(&world, outside, true);
     assert!(place(&world).unwrap_err().contains("volumeHandle"));
-}
-
-#[test]
-fn only_what_this_node_made_for_a_deleted_volume_is_removed() {
-    let dir = tempfile::tempdir().unwrap();
-    let volume = |handle: &str, node: &str, policy: &str| {
-        let driver = raftsman_api::volumes::LOCAL_PATH;
-        serde_json::from_value(json!({"metadata": {"name": "pv"}, "spec": {
-            "persistentVolumeReclaimPolicy": policy,
-            "csi": {"driver": driver, "volumeHandle": handle, "volumeAttributes": {"node": node}},
-        }}))
-        .unwrap()
-    };
-    for (handle, node, policy, kept) in [
-        ("pvc-1", "n1", "Delete", false),
-        ("pvc-2", "n2", "Delete", true),
-        ("pvc-3", "n1", "Retain", true),
-        ("../other", "n1", "Delete", true),
-    ] {
-        let local = dir.path().join("local");
-        let made = local.join(handle);
-        fs::create_dir_all(&local).unwrap();
-        fs::create_dir_all(&made).unwrap();
-        fs::write(made.join("data"), "x").unwrap();
-        super::discard(&volume(handle, node, policy), "n1", &local).unwrap();
-        assert_eq!(made.exists(), kept, "{handle} {node} {policy}");
-    }
-    // What was mounted there is another's.
-    let (disk, local) = (dir.path().join("disk"), dir.path().join("local"));
-    let place = local.join("pvc-4/mounted");
-    fs::create_dir_all(&place).unwrap();
-    fs::create_dir_all(&disk).unwrap();
-    fs::write(disk.join("data"), "x").unwrap();
-    let bind = nix::mount::MsFlags::MS_BIND;
-    nix::mount::mount(Some(&disk), &place, None::<&str>, bind, None::<&str>).unwrap();
-    let _mounted = Mounted(place);
-    super::discard(&volume("pvc-4", "n1", "Delete"), "n1", &local).unwrap();
-    assert!(disk.join("data").exists() && !local.join("pvc-4").exists());
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! What a message of the masters touched.
 
-use k8s_openapi::api::core::v1::PersistentVolume;
 use std::net::IpAddr;
 
 /// Namespace (empty where there is none) and name.
@@ -21,10 +20,8 @@ pub enum Change {
     Service(Name),
     /// A claim of devices; or one of a volume, the volume that is bound to it, or how that is attached.
     Claim(Name),
-    /// A released volume is to be scrubbed by a node, or was.
-    Scrub(String),
-    /// A volume is gone: this is what it was.
-    VolumeGone(Box<PersistentVolume>),
+    /// A PersistentVolume, which may carry an order to recycle it or to delete its directory.
+    Volume(String),
     /// A driver of volumes or devices has come to this node or has gone, or what it needs is another thing now.
     Driver(String),
     /// A node.

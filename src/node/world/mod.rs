@@ -2,12 +2,14 @@
 
 mod asked;
 mod change;
+mod freshness;
 mod isolation;
 mod names;
 mod statics;
 
 pub use asked::Asked;
 pub use change::{Change, Name};
+pub use freshness::Freshness;
 pub use isolation::{Isolations, Unsettled};
 pub use names::{api_objects, claim_of, names};
 use statics::Statics;
@@ -40,6 +42,8 @@ const ATTACHMENTS: &str = "storage.k8s.io/volumeattachments";
 /// The objects, decoded once.
 #[derive(Debug, Default)]
 pub struct World {
+    /// Which of the objects are current.
+    pub freshness: Freshness,
     pods: BTreeMap<Name, Arc<Pod>>,
     statics: Statics,
     secrets: BTreeMap<Name, Arc<Secret>>,
@@ -156,11 +160,8 @@ impl World {
             "persistentvolumes" => {
                 let volume: Arc<PersistentVolume> = decode(json)?;
                 let claim = bound_to(&volume);
-                let scrubbed = |volume: &PersistentVolume| scrubber(volume).is_some();
-                let (name, is) = (key.1.clone(), scrubbed(&volume));
-                let was = self.volumes.insert(key.1, volume).is_some_and(|before| scrubbed(&before));
-                let scrub = (is || was).then_some(Change::Scrub(name));
-                claim.map(Change::Claim).into_iter().chain(scrub).collect()
+                self.volumes.insert(key.1.clone(), volume);
+                claim.map(Change::Claim).into_iter().chain([Change::Volume(key.1)]).collect()
             }
             DRIVERS => {
                 self.drivers.insert(key.1.clone(), decode(json)?);
@@ -237,8 +238,7 @@ impl World {
             "persistentvolumeclaims" => self.claims.remove(name).map(|_| Change::Claim(key())).into_iter().collect(),
             DEVICE_CLAIMS => self.device_claims.remove(name).map(|_| Change::Claim(key())).into_iter().collect(),
             "persistentvolumes" => {
-                let gone = self.volumes.remove(&name.1);
-                gone.map(|volume| Change::VolumeGone(Box::new((*volume).clone()))).into_iter().collect()
+                self.volumes.remove(&name.1).map(|_| Change::Volume(name.1.clone())).into_iter().collect()
             }
             DRIVERS => self.drivers.remove(&name.1).map(|_| Change::Driver(name.1.clone())).into_iter().collect(),
             ATTACHMENTS => {
@@ -368,6 +368,23 @@ impl World {
     /// A volume.
     pub fn volume(&self, name: &str) -> Option<&Arc<PersistentVolume>> {
         self.volumes.get(name)
+    }
+
+    /// The volumes that the masters have now, without cached ones.
+    pub fn current_volumes(&self) -> impl Iterator<Item = &Arc<PersistentVolume>> {
+        self.freshness.volumes.iter().filter_map(|name| self.volumes.get(name))
+    }
+
+    /// Whether a pod needs this object to prepare its volumes or to start a container.
+    pub fn is_needed_by(&self, pod: &Pod, resource: &str, name: &Name) -> bool {
+        let change = match resource {
+            "secrets" => Some(Change::Secret(name.clone())),
+            "configmaps" => Some(Change::ConfigMap(name.clone())),
+            "persistentvolumeclaims" => Some(Change::Claim(name.clone())),
+            "persistentvolumes" => self.volume(&name.1).and_then(|volume| bound_to(volume)).map(Change::Claim),
+            _ => None,
+        };
+        change.is_some_and(|change| names(pod, &change))
     }
 
     /// What a driver of volumes needs of its cluster, if somebody has said so.

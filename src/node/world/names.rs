@@ -19,7 +19,7 @@ pub fn names(pod: &Pod, change: &Change) -> bool {
             let volumes = spec.volumes.iter().flatten();
             claims(pod).next().is_some() || volumes.into_iter().any(|volume| volume.csi.is_some())
         }
-        Change::Pod(_) | Change::Service(_) | Change::Scrub(_) | Change::VolumeGone(_) => false,
+        Change::Pod(_) | Change::Service(_) | Change::Volume(_) => false,
         Change::Node(_) | Change::Address(_) | Change::Silence | Change::Backend | Change::Policies => false,
     }
 }

@@ -56,13 +56,14 @@ impl Site {
             "persistentvolumes",
             &json!({"metadata": {"name": "pv", "uid": "pv-uid"}, "spec": {
                 "capacity": {"storage": "2Gi"}, "accessModes": ["ReadWriteOnce"], "volumeMode": mode,
-                "claimRef": {"namespace": "ns", "name": "data"},
+                "claimRef": {"namespace": "ns", "name": "data", "uid": "c"},
                 "csi": {"driver": NAME, "volumeHandle": "v1", "volumeAttributes": {"a": "b"}},
             }}),
         );
         self.put(
             "persistentvolumeclaims",
-            &json!({"metadata": {"name": "data", "namespace": "ns"}, "spec": {"volumeName": "pv"}}),
+            &json!({"metadata": {"name": "data", "namespace": "ns", "uid": "c"},
+            "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}),
         );
         self.put(
             "storage.k8s.io/volumeattachments",
@@ -199,8 +200,8 @@ async fn a_volume_grows_when_its_claim_waits_for_the_node() {
     assert_eq!(quiet, (Vec::new(), false));
     site.put(
         "persistentvolumeclaims",
-        &json!({"metadata": {"name": "data", "namespace": "ns"},
-        "spec": {"volumeName": "pv"}, "status": {"allocatedResourceStatuses": {"storage": "NodeResizePending"}}}),
+        &json!({"metadata": {"name": "data", "namespace": "ns", "uid": "c"}, "spec": {"volumeName": "pv"},
+        "status": {"phase": "Bound", "allocatedResourceStatuses": {"storage": "NodeResizePending"}}}),
     );
     let (reports, again) = attend(&site.host.drivers, &pod, None, &site.world, &Issued::default()).await;
     assert_eq!((reports[0].name.as_str(), reports[0].uid.as_str()), ("pv", "pv-uid"));

@@ -1,0 +1,107 @@
+//! Orphans: local-path directories and pods that exist on a node but not in the API, typically after a restore.
+//!
+//! Nodes keep them and list them in an annotation of their Node. Only an explicit order removes them.
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Node;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// Node annotation, written by the node: [`Orphans`] as JSON. Absent when there are none.
+pub const REPORT: &str = "raftsman.io/orphans";
+/// Node annotation, written by an administrator or a controller: comma-separated UIDs of orphaned pods to terminate.
+/// UIDs are never reused, so a stale entry is harmless.
+pub const REMOVE_PODS: &str = "raftsman.io/remove-orphaned-pods";
+/// Upper bound on listed directories: every node receives every Node object.
+pub const MAX_DIRECTORIES: usize = 200;
+
+/// The orphans of one node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Orphans {
+    /// Local-path directories that no PersistentVolume refers to, sorted by name.
+    pub directories: Vec<OrphanedDirectory>,
+    /// Number of further directories beyond [`MAX_DIRECTORIES`].
+    pub unlisted_directories: usize,
+    /// Pods that the node still runs.
+    pub pods: Vec<OrphanedPod>,
+}
+
+/// A local-path directory without a PersistentVolume.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct OrphanedDirectory {
+    /// The directory's name, which is the `volumeHandle` of a volume that adopts it.
+    pub name: String,
+    /// A pod that uses the directory, as `NAMESPACE/NAME`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub used_by: Option<String>,
+}
+
+/// A pod without an API object.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct OrphanedPod {
+    /// `metadata.namespace`; the namespace may not exist in the API either.
+    pub namespace: String,
+    /// `metadata.name`.
+    pub name: String,
+    /// `metadata.uid`, by which [`REMOVE_PODS`] names it.
+    pub uid: String,
+    /// `metadata.creationTimestamp`, in seconds since 1970.
+    pub created: i64,
+}
+
+impl OrphanedPod {
+    /// Whether the pod already existed at `time`.
+    pub fn existed_at(&self, time: Timestamp) -> bool {
+        self.created <= time.as_second()
+    }
+}
+
+impl Orphans {
+    /// Parses the value of [`REPORT`]. A missing or malformed value lists nothing.
+    pub fn parse(annotation: Option<&str>) -> Self {
+        annotation.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    /// What a Node reports.
+    pub fn of(node: &Node) -> Self {
+        Self::parse(annotation(node, REPORT))
+    }
+
+    /// Whether nothing is listed.
+    pub fn is_empty(&self) -> bool {
+        self.directories.is_empty() && self.pods.is_empty()
+    }
+
+    /// The value of [`REPORT`]; empty, which removes the annotation, when nothing is listed.
+    pub fn annotation(&self) -> String {
+        if self.is_empty() { String::new() } else { serde_json::to_string(self).unwrap_or_default() }
+    }
+
+    /// The counts, as in `2 volume directories and 1 pod`.
+    pub fn summary(&self) -> String {
+        let directories = self.directories.len().saturating_add(self.unlisted_directories);
+        let counts = [(directories, "volume directory", "volume directories"), (self.pods.len(), "pod", "pods")];
+        let present = counts.into_iter().filter(|(count, ..)| *count > 0);
+        let parts = present.map(|(count, one, many)| format!("{count} {}", if count == 1 { one } else { many }));
+        parts.collect::<Vec<_>>().join(" and ")
+    }
+
+    /// The value of [`REMOVE_PODS`] that adds the selected pods to `ordered` and drops pods that are gone.
+    pub fn removal_order(&self, ordered: &BTreeSet<&str>, selected: impl Fn(&OrphanedPod) -> bool) -> String {
+        let pods = self.pods.iter().filter(|pod| ordered.contains(pod.uid.as_str()) || selected(pod));
+        pods.map(|pod| pod.uid.as_str()).collect::<Vec<_>>().join(",")
+    }
+}
+
+/// UIDs of the orphaned pods that a node is ordered to terminate.
+pub fn ordered_removals(node: &Node) -> BTreeSet<&str> {
+    let uids = annotation(node, REMOVE_PODS).unwrap_or_default().split(',');
+    uids.map(str::trim).filter(|uid| !uid.is_empty()).collect()
+}
+
+fn annotation<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
+    node.metadata.annotations.as_ref()?.get(key).map(String::as_str)
+}

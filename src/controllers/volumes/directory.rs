@@ -1,0 +1,46 @@
+//! Reclaims released local-path volumes with policy Delete: orders the node to delete the directory, and keeps the
+//! object until the node has reported.
+
+use crate::Key;
+use crate::objects::{self, NODES};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume};
+use raftsman_api::volumes::{DELETES_ON_ORDER, DeleteOrder, directory_name, directory_node};
+use raftsman_state::View;
+
+/// The next step for such a volume.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Reclaim {
+    /// Set the order annotation to this value.
+    Order(String),
+    /// The order is pending.
+    Wait,
+    /// Remove the object.
+    Finish,
+    /// Remove the object and leave the directory, with this warning. The node reports the directory as an orphan.
+    Abandon(String),
+}
+
+pub(super) fn reclaim(view: &View, volume: &PersistentVolume) -> Reclaim {
+    let name = directory_node(volume).unwrap_or_default();
+    let abandon = |why: &str| {
+        let directory = directory_name(volume).unwrap_or_default();
+        Reclaim::Abandon(format!("directory {directory:?} on node {name:?} is not deleted: {why}"))
+    };
+    let node = objects::get::<Node>(view, &Key::new(&NODES, "", name));
+    match (DeleteOrder::of(volume), node) {
+        (Some(DeleteOrder::Done), _) => Reclaim::Finish,
+        // The order may have been withdrawn, and the directory used again, after the backup was taken.
+        (Some(DeleteOrder::Pending(epoch)), _) if epoch != view.epoch() => {
+            abandon("the order predates a restore of the cluster; see `raftsman orphans list`")
+        }
+        (_, None) => abandon("the node is not in the cluster"),
+        // An older agent never reports; it deletes the directory when the object disappears.
+        (_, Some((_, node))) if !deletes_on_order(&node) => Reclaim::Finish,
+        (Some(DeleteOrder::Pending(_)), _) => Reclaim::Wait,
+        (None, _) => Reclaim::Order(DeleteOrder::Pending(view.epoch()).annotation(volume)),
+    }
+}
+
+fn deletes_on_order(node: &Node) -> bool {
+    node.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(DELETES_ON_ORDER))
+}

@@ -1,0 +1,105 @@
+//! Which pod gets which volume: the node checks for itself, since a pod may bypass the scheduler.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use super::volumes_tests::{Mounted, facts, host, pod};
+use super::{bind, set_up};
+use crate::tokens::Issued;
+use crate::world::World;
+use parking_lot::RwLock;
+use raftsman_api::value::set;
+use raftsman_api::volumes::LOCAL_PATH;
+use serde_json::{Value, json};
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+
+pub(super) fn put(world: &RwLock<World>, resource: &str, object: &Value) {
+    let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
+    world.write().put(resource, &(text("namespace"), text("name")), object.to_string().as_bytes()).unwrap();
+}
+
+/// Claim `ns/p-d` and its local-path volume, under the keys `claim` and `volume`.
+pub(super) fn binding() -> Value {
+    json!({
+        "claim": {"metadata": {"name": "p-d", "namespace": "ns", "uid": "c"}, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}},
+        "volume": {"metadata": {"name": "pv", "uid": "v"}, "spec": {
+            "claimRef": {"namespace": "ns", "name": "p-d", "uid": "c"},
+            "csi": {"driver": LOCAL_PATH, "volumeHandle": "pv", "volumeAttributes": {"node": "n1"}},
+        }},
+    })
+}
+
+pub(super) fn named_claim() -> Value {
+    json!([{"name": "d", "persistentVolumeClaim": {"claimName": "p-d"}}])
+}
+
+/// Prepares the volumes of pod `ns/p` on node `n1`, with this uid.
+fn mount(root: &std::path::Path, binding: &Value, volumes: Value, uid: &str) -> Result<(), String> {
+    let world = RwLock::default();
+    put(&world, "persistentvolumeclaims", &binding["claim"]);
+    put(&world, "persistentvolumes", &binding["volume"]);
+    put(&world, "nodes", &json!({"metadata": {"name": "n1", "labels": {"host": "n1"}}}));
+    let mut pod = pod(volumes);
+    Arc::make_mut(&mut pod).metadata.uid = Some(uid.to_owned());
+    Arc::make_mut(&mut pod).spec.as_mut().unwrap().node_name = Some("n1".to_owned());
+    let pod_dir = root.join("pods").join(uid);
+    set_up(&pod, &facts(), &pod_dir, &host(root), &world, &Issued::default()).map(drop).map_err(|error| error.0)
+}
+
+#[test]
+fn a_volume_is_mounted_only_if_it_is_the_claims_own_and_is_here() {
+    let dir = tempfile::tempdir().unwrap();
+    let elsewhere =
+        json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": "host", "operator": "In", "values": ["n2"]}]}]});
+    for (path, value, why) in [
+        ("claim.status.phase", json!("Pending"), "is not bound"),
+        ("volume.spec.claimRef.uid", json!("another"), "is not bound to claim"),
+        ("volume.spec.claimRef", Value::Null, "is not bound to claim"),
+        ("volume.spec.nodeAffinity.required", elsewhere, "nodeAffinity"),
+        ("volume.spec.local", json!({"path": dir.path().join("absent"), "fsType": "ext4"}), "is not a directory"),
+    ] {
+        let mut wrong = binding();
+        set(&mut wrong, path, value);
+        let error = mount(dir.path(), &wrong, named_claim(), "a").unwrap_err();
+        assert!(error.contains(why), "{path}: {error}");
+    }
+    assert_eq!(mount(dir.path(), &binding(), named_claim(), "a"), Ok(()));
+}
+
+#[test]
+fn an_ephemeral_volume_needs_a_claim_that_its_pod_owns() {
+    let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
+    let ephemeral = || json!([{"name": "d", "ephemeral": {}}]);
+    assert!(mount(dir.path(), &binding, ephemeral(), "a").unwrap_err().contains("pod is not owner"));
+    let owner = json!([{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "a", "controller": true}]);
+    set(&mut binding, "claim.metadata.ownerReferences", owner);
+    assert_eq!(mount(dir.path(), &binding, ephemeral(), "a"), Ok(()));
+    assert!(mount(dir.path(), &binding, ephemeral(), "b").unwrap_err().contains("pod is not owner"));
+}
+
+#[test]
+fn a_read_write_once_pod_volume_has_one_pod_at_a_time() {
+    let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
+    set(&mut binding, "volume.spec.accessModes", json!(["ReadWriteOncePod"]));
+    // Each call has a new `Host`, as after a restart of the agent.
+    let try_mount = |uid| mount(dir.path(), &binding, named_claim(), uid);
+    assert_eq!(try_mount("first"), Ok(()));
+    assert!(try_mount("second").unwrap_err().contains("already in use by another pod"));
+    assert_eq!(try_mount("first"), Ok(()));
+    std::fs::remove_dir_all(dir.path().join("pods/first/volumes")).unwrap();
+    assert_eq!(try_mount("second"), Ok(()));
+}
+
+#[test]
+fn a_new_sub_path_in_memory_has_the_mode_and_group_that_the_kubelet_gives() {
+    let (dir, world) = (tempfile::tempdir().unwrap(), RwLock::default());
+    let mut pod = pod(json!([{"name": "v", "emptyDir": {"medium": "Memory"}}]));
+    let group = serde_json::from_value(json!({"fsGroup": 123})).unwrap();
+    Arc::make_mut(&mut pod).spec.as_mut().unwrap().security_context = Some(group);
+    let places = set_up(&pod, &facts(), dir.path(), &host(dir.path()), &world, &Issued::default()).unwrap();
+    let _volume = Mounted(places["v"].clone());
+    let container = json!({"name": "c", "volumeMounts": [{"name": "v", "mountPath": "/v", "subPath": "new"}]});
+    let mounts = bind(&pod, &serde_json::from_value(container).unwrap(), &places, dir.path(), |_| None).unwrap();
+    let _sub_path = Mounted(mounts[0].source.clone());
+    let made = std::fs::metadata(&mounts[0].source).unwrap();
+    assert_eq!((made.gid(), made.mode() & 0o7777), (123, 0o3777));
+}

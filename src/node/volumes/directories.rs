@@ -1,0 +1,144 @@
+//! The life cycle of local-path directories. One is deleted only on a current [`DeleteOrder`], and never while in use.
+//! One that no volume refers to is kept and reported.
+
+use super::{Host, VolumeError, claim, local_path, mount_table};
+use crate::world::World;
+use k8s_openapi::api::core::v1::PersistentVolume;
+use parking_lot::{Mutex, RwLock};
+use raftsman_api::orphans::{MAX_DIRECTORIES, OrphanedDirectory, OrphanedPod, Orphans};
+use raftsman_api::volumes::{DeleteOrder, directory_name, directory_node};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::sync::Notify;
+
+/// State shared by pod workers and the task that tends the directories.
+#[derive(Default)]
+pub struct Directories {
+    /// The latest result of [`Host::find_orphans`]; `None` before the first complete sync.
+    pub orphans: Mutex<Option<Orphans>>,
+    /// The directory that is being deleted, which no pod may mount meanwhile.
+    deleting: Mutex<Option<String>>,
+    changed: Notify,
+}
+
+impl Directories {
+    /// Signals that volumes or pods have changed.
+    pub fn wake(&self) {
+        self.changed.notify_one();
+    }
+
+    /// Waits for [`Self::wake`].
+    pub async fn woken(&self) {
+        self.changed.notified().await;
+    }
+
+    pub(super) fn is_being_deleted(&self, name: &str) -> bool {
+        self.deleting.lock().as_deref() == Some(name)
+    }
+}
+
+/// How an order was finished.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Deletion {
+    /// The directory does not exist any more.
+    Deleted,
+    /// The directory stays, because this other volume refers to it.
+    SharedWith(String),
+}
+
+type Outcome = Result<Deletion, VolumeError>;
+
+fn is_ordered(world: &World, volume: &PersistentVolume, node: &str) -> bool {
+    let current = world.freshness.epoch.map(DeleteOrder::Pending);
+    current.is_some() && DeleteOrder::of(volume) == current && directory_node(volume) == Some(node)
+}
+
+/// One pod for each directory that unfinished pods use.
+fn users(world: &World) -> BTreeMap<String, String> {
+    let unfinished = world.pods().filter(|(_, pod)| !pod.status.as_ref().is_some_and(crate::plan::is_final));
+    let mut users = BTreeMap::new();
+    for ((namespace, name), pod) in unfinished {
+        users.extend(claim::directories(pod, world).map(|directory| (directory, format!("{namespace}/{name}"))));
+    }
+    users
+}
+
+fn remove_unless_mounted(directory: &Path) -> Result<(), VolumeError> {
+    let failed = |error: std::io::Error| VolumeError::io(directory, error);
+    if !directory.try_exists().map_err(failed)? {
+        return Ok(());
+    }
+    if raftsman_runtime::is_mounted(directory) || mount_table::is_mounted_elsewhere(directory).map_err(failed)? {
+        return Err(VolumeError(format!("directory {} is still mounted", directory.display())));
+    }
+    tracing::info!(directory = %directory.display(), "deleting the directory of a released volume");
+    // Mounts that a container propagated into the volume outlive it, and their files are not the volume's.
+    for point in raftsman_runtime::mounts_below(directory).map_err(failed)?.iter().rev() {
+        raftsman_runtime::unmount(point).map_err(failed)?;
+    }
+    fs::remove_dir_all(directory).map_err(failed)
+}
+
+impl Host {
+    /// Carries out all current orders for this node, and returns their volumes and outcomes. Idempotent. Blocks.
+    pub fn delete_ordered(&self, world: &RwLock<World>, node: &str) -> Vec<(Arc<PersistentVolume>, Outcome)> {
+        let ordered: Vec<Arc<PersistentVolume>> = {
+            let world = world.read();
+            world.current_volumes().filter(|volume| is_ordered(&world, volume, node)).cloned().collect()
+        };
+        let carry_out = |volume: Arc<PersistentVolume>| {
+            // Set before the checks: a pod either is visible to them or finds the directory locked.
+            *self.directories.deleting.lock() = directory_name(&volume).map(str::to_owned);
+            let outcome = self.delete(&volume, world, node);
+            *self.directories.deleting.lock() = None;
+            Some((volume, outcome?))
+        };
+        ordered.into_iter().filter_map(carry_out).collect()
+    }
+
+    /// `None` if the order was withdrawn while earlier ones were carried out.
+    fn delete(&self, volume: &PersistentVolume, world: &RwLock<World>, node: &str) -> Option<Outcome> {
+        let name = directory_name(volume)?;
+        let world = world.read();
+        let same_directory = || world.current_volumes().filter(|other| directory_name(other) == Some(name));
+        same_directory().find(|now| now.metadata.uid == volume.metadata.uid && is_ordered(&world, now, node))?;
+        if let Some(other) = same_directory().find(|other| DeleteOrder::of(other).is_none()) {
+            return Some(Ok(Deletion::SharedWith(other.metadata.name.clone().unwrap_or_default())));
+        }
+        if let Some(pod) = users(&world).get(name) {
+            return Some(Err(VolumeError(format!("directory {name} is in use by pod {pod}"))));
+        }
+        drop(world);
+        // A handle that is not a plain name never had a directory.
+        let removed =
+            local_path::place(&self.local, name).map_or(Ok(()), |directory| remove_unless_mounted(&directory));
+        Some(removed.map(|()| Deletion::Deleted))
+    }
+
+    /// Directories and pods that the masters do not know; `None` while the node's picture is not current. Blocks.
+    pub fn find_orphans(&self, world: &RwLock<World>) -> Option<Orphans> {
+        // Listed before the world is read: a directory is created only after its volume has arrived.
+        let entries = fs::read_dir(&self.local).into_iter().flatten().flatten();
+        let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        let mut names: BTreeSet<String> =
+            directories.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        names.remove("lost+found");
+        let world = world.read();
+        world.freshness.epoch?;
+        for name in world.current_volumes().filter_map(|volume| directory_name(volume)) {
+            names.remove(name);
+        }
+        let mut users = if names.is_empty() { BTreeMap::new() } else { users(&world) };
+        let unlisted_directories = names.len().saturating_sub(MAX_DIRECTORIES);
+        let listed = names.into_iter().take(MAX_DIRECTORIES);
+        let directories = listed.map(|name| OrphanedDirectory { used_by: users.remove(&name), name }).collect();
+        let pods = world.freshness.orphaned_pods.iter().filter_map(|key| {
+            let metadata = &world.pod(key)?.metadata;
+            let created = metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second());
+            Some(OrphanedPod { namespace: key.0.clone(), name: key.1.clone(), uid: metadata.uid.clone()?, created })
+        });
+        Some(Orphans { directories, unlisted_directories, pods: pods.collect() })
+    }
+}

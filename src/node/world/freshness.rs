@@ -1,0 +1,15 @@
+//! Which parts of the world are current, as opposed to cached or kept. Destructive actions rely only on current state.
+
+use super::Name;
+use std::collections::BTreeSet;
+
+/// Maintained by the stream; empty after a start.
+#[derive(Debug, Default)]
+pub struct Freshness {
+    /// The masters' epoch, from the end of a stream's full sync until that stream ends.
+    pub epoch: Option<u64>,
+    /// PersistentVolumes whose latest version came over the present stream.
+    pub volumes: BTreeSet<String>,
+    /// Pods that restored masters do not know, and that the node keeps.
+    pub orphaned_pods: BTreeSet<Name>,
+}
