@@ -295,6 +295,41 @@ fn a_claim_is_told_its_node_and_the_pod_follows_when_it_is_bound() {
 }
 
 #[test]
+fn an_ephemeral_volume_needs_a_claim_that_its_pod_owns() {
+    let (mut cluster, driver) = (storage_cluster(), SchedulerDriver::default());
+    cluster.put(volume_on("v", "n1", "local"));
+    let mut existing = claim("db-data", "local");
+    set(&mut existing, "spec.volumeName", "v");
+    set(&mut existing, "status.phase", "Bound");
+    let existing = cluster.put(existing).key.clone();
+    let mut db = pod("db", "1");
+    set(&mut db, "spec.volumes", json!([{"name": "data", "ephemeral": {}}]));
+    let uid = cluster.put(db).meta.uid.to_string();
+    let text = step(&mut cluster, &driver).to_string();
+    assert!(text.contains("pod is not owner") && placed(&cluster, "db").is_empty(), "{text}");
+    let owner = json!([{"apiVersion": "v1", "kind": "Pod", "name": "db", "uid": uid, "controller": true}]);
+    cluster.edit(&existing, |claim| set(claim, "metadata.ownerReferences", owner));
+    cluster.pass(1);
+    step(&mut cluster, &driver);
+    assert_eq!(placed(&cluster, "db"), "n1");
+}
+
+#[test]
+fn a_local_path_class_keeps_to_its_allowed_topologies() {
+    for allowed in ["n1", "n2"] {
+        let mut cluster = storage_cluster();
+        let mut local = class("local", raftsman_api::volumes::LOCAL_PATH, "WaitForFirstConsumer");
+        let term = json!({"matchLabelExpressions": [{"key": "kubernetes.io/hostname", "values": [allowed]}]});
+        set(&mut local, "allowedTopologies", json!([term]));
+        cluster.put(local);
+        let data = cluster.put(claim("data", "local")).key.clone();
+        cluster.put(with_claim("a", "data"));
+        step(&mut cluster, &SchedulerDriver::default());
+        assert_eq!(cluster.json(&data).at("metadata.annotations")[SELECTED_NODE], allowed);
+    }
+}
+
+#[test]
 fn volumes_made_by_hand_say_where_their_first_consumer_runs() {
     let mut cluster = storage_cluster();
     let driver = SchedulerDriver::default();

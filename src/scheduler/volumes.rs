@@ -3,7 +3,7 @@
 use crate::supply::Supply;
 use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
-use raftsman_api::volumes::{LOCAL_PATH, SELECTED_NODE};
+use raftsman_api::volumes::{LOCAL_PATH, SELECTED_NODE, is_owned_by};
 use raftsman_controllers::{Key, objects};
 use raftsman_state::{Object, View};
 use std::sync::Arc;
@@ -46,6 +46,10 @@ impl VolumeDemand {
             };
             let key = Key::new(&objects::CLAIMS, object.key.namespace(), &name);
             let claimed = match objects::get::<PersistentVolumeClaim>(view, &key) {
+                Some((_, claim)) if volume.ephemeral.is_some() && !is_owned_by(&claim, pod) => {
+                    let (namespace, pod) = (object.key.namespace(), object.key.name());
+                    Err(format!("PVC {namespace}/{name} was not created for pod {namespace}/{pod} (pod is not owner)"))
+                }
                 Some((object, claim)) => demand.claim(view, object, &claim),
                 None => Err(missing(&name)),
             };
@@ -94,7 +98,7 @@ impl VolumeDemand {
             self.waits(told);
             return Ok(());
         }
-        if typed.provisioner != LOCAL_PATH {
+        if typed.provisioner != LOCAL_PATH || typed.allowed_topologies.is_some() {
             let free = raftsman_controllers::volumes_that_fit(view, class, claim);
             self.supplies.push(Supply::of(view, class, &typed, claim, free));
         }
