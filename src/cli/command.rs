@@ -44,6 +44,9 @@ pub enum Command {
     /// What masters encrypt on their disks: show it, or give each a new key
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
+    /// List, adopt or remove volume directories and pods that nodes keep but the API does not know
+    #[command(subcommand)]
+    Orphans(crate::orphans::OrphansCommand),
     /// Save the whole cluster to a file, or check such a file
     Backup(backup::BackupOptions),
     /// Keys, certificates and configuration files for real machines
@@ -86,6 +89,7 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Encryption(command) => encryption::run(command).await,
         Command::Backup(options) => backup::run(&options).await,
         Command::Pki(command) => pki::run(command).await,
+        Command::Orphans(command) => crate::orphans::run(command).await,
         Command::Completion(options) => {
             crate::output::write_verbatim(&completion::script(&options.shell.to_string(), "raftsman")?);
             Ok(ExitCode::SUCCESS)

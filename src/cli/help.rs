@@ -18,6 +18,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "backup",
             "restore",
             "recover",
+            "orphans",
             "encryption",
             "gateway",
             "simulate",

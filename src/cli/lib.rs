@@ -27,6 +27,7 @@ pub mod logs;
 pub mod manifest;
 pub mod masters;
 pub mod members;
+pub mod orphans;
 pub mod output;
 pub mod pki;
 pub mod pods;

@@ -4,6 +4,7 @@ use super::masters::{days, ending};
 use crate::output::columns;
 use jiff::Timestamp;
 use raftsman_api::config::CERTIFICATE_END_ANNOTATION;
+use raftsman_api::orphans::Orphans;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -34,6 +35,9 @@ pub struct NodeLine {
     pub version: String,
     /// Days until its certificate ends.
     pub certificate_days: Option<i64>,
+    /// Directories and pods that it keeps although the API does not know them.
+    #[serde(skip_serializing_if = "Orphans::is_empty")]
+    pub orphans: Orphans,
 }
 
 impl Nodes {
@@ -73,7 +77,8 @@ impl Nodes {
         let mut all: Vec<Vec<String>> = vec![head.map(str::to_owned).collect()];
         all.extend(self.lines.iter().map(|line| line.cells(processes, pods)));
         let endings = self.lines.iter().map(|line| ending(&line.name, line.certificate_days));
-        std::iter::once(columns(&all)).chain(endings).collect()
+        let orphans = self.lines.iter().map(|line| crate::orphans::notice(&line.name, &line.orphans));
+        std::iter::once(columns(&all)).chain(endings).chain(orphans).collect()
     }
 }
 
@@ -91,6 +96,7 @@ impl NodeLine {
             ready: Some(ready.is_some_and(|one| one["status"] == "True")),
             version: version(node["status"]["nodeInfo"]["containerRuntimeVersion"].as_str().unwrap_or_default()),
             certificate_days: end.map(|end| (end.as_second() - now.as_second()).div_euclid(86_400)),
+            orphans: crate::orphans::reported_by(node),
             ..Self::default()
         }
     }

@@ -1,0 +1,146 @@
+//! `raftsman orphans`: local-path directories and pods that nodes keep although the API does not know them.
+
+mod directories;
+#[cfg(test)]
+mod orphans_tests;
+
+use crate::connect::Cluster;
+use crate::kubeconfig::Target;
+use crate::members::Common;
+use crate::output::columns;
+use anyhow::{Context, bail};
+use clap::{Args, Subcommand};
+use http::Method;
+use k8s_openapi::api::core::v1::Node;
+use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS, REPORT, ordered_removals};
+use raftsman_api::value::At;
+use serde_json::{Value, json};
+use std::process::ExitCode;
+
+const NODES: &str = "/api/v1/nodes";
+const MERGE_PATCH: &str = "application/merge-patch+json";
+
+/// What to do with orphans.
+#[derive(Debug, Subcommand)]
+pub enum OrphansCommand {
+    /// List the orphaned directories and pods of all nodes
+    List(Common),
+    /// Make a directory available to a claim, as a volume with reclaim policy Retain
+    Adopt(AdoptOptions),
+    /// Delete a directory with all its data; refused while it is in use
+    RemoveDirectory(DirectoryOptions),
+    /// Terminate a pod
+    RemovePod(PodOptions),
+}
+
+/// A directory of a node.
+#[derive(Debug, Args)]
+pub struct DirectoryOptions {
+    /// The node
+    node: String,
+    /// The directory's name, as `raftsman orphans list` shows it
+    directory: String,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Options of `adopt`.
+#[derive(Debug, Args)]
+pub struct AdoptOptions {
+    #[command(flatten)]
+    source: DirectoryOptions,
+    /// The claim, in the namespace of -n; created if it does not exist
+    #[arg(long, value_name = "NAME")]
+    claim: String,
+    /// The size of a new claim; not enforced
+    #[arg(long, value_name = "QUANTITY", default_value = "1Gi")]
+    size: String,
+}
+
+/// Options of `remove-pod`.
+#[derive(Debug, Args)]
+pub struct PodOptions {
+    /// The node
+    node: String,
+    /// The pod, as `raftsman orphans list` shows it
+    #[arg(value_name = "NAMESPACE/NAME")]
+    pod: String,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// What a Node object reports.
+pub(crate) fn reported_by(node: &Value) -> Orphans {
+    Orphans::parse(node["metadata"]["annotations"][REPORT].as_str())
+}
+
+/// The line that `raftsman status` prints about a node's orphans; empty if it has none.
+pub(crate) fn notice(node: &str, orphans: &Orphans) -> String {
+    if orphans.is_empty() {
+        return String::new();
+    }
+    format!("{node} keeps {} that the API does not know; see `raftsman orphans list`\n", orphans.summary())
+}
+
+fn full_name(pod: &OrphanedPod) -> String {
+    format!("{}/{}", pod.namespace, pod.name)
+}
+
+fn table(nodes: &[Value]) -> String {
+    let mut rows = vec![["NODE", "KIND", "NAME", "USED BY"].map(str::to_owned)];
+    let mut unlisted = String::new();
+    for node in nodes {
+        let (node, orphans) = (node.text("metadata.name"), reported_by(node));
+        // Nodes write these names, so control characters must not reach the terminal.
+        let row =
+            |kind: &str, name: &str, user: &str| [node, kind, name, user].map(|text| text.escape_debug().to_string());
+        rows.extend(
+            orphans.directories.iter().map(|one| row("directory", &one.name, one.used_by.as_deref().unwrap_or("-"))),
+        );
+        rows.extend(orphans.pods.iter().map(|pod| row("pod", &full_name(pod), "-")));
+        if orphans.unlisted_directories > 0 {
+            unlisted.push_str(&format!("{node} has {} more directories.\n", orphans.unlisted_directories));
+        }
+    }
+    if rows.len() == 1 { "No orphans.\n".to_owned() } else { columns(&rows) + &unlisted }
+}
+
+async fn list(options: &Common) -> anyhow::Result<()> {
+    let all = Cluster::open(&options.target).await?.read(NODES).await?;
+    let nodes = all.list("items");
+    let reports = nodes.iter().map(|node| (node.text("metadata.name").to_owned(), json!(reported_by(node))));
+    if !options.json(&Value::Object(reports.collect()))? {
+        crate::out!("{}", table(nodes));
+    }
+    Ok(())
+}
+
+async fn remove_pod(options: &PodOptions) -> anyhow::Result<()> {
+    let PodOptions { node: name, pod, target } = options;
+    let (cluster, path) = (Cluster::open(target).await?, format!("{NODES}/{name}"));
+    let node: Node = serde_json::from_value(cluster.read(&path).await?).with_context(|| format!("node {name}"))?;
+    let orphans = Orphans::of(&node);
+    if !orphans.pods.iter().any(|one| full_name(one) == *pod) {
+        bail!("node {name} reports no orphaned pod {pod:?}; `raftsman orphans list` shows them as NAMESPACE/NAME");
+    }
+    let order = orphans.removal_order(&ordered_removals(&node), |one| full_name(one) == *pod);
+    // No resourceVersion: the node rewrites its object after every removal, which would fail commands run in a row.
+    let patch = json!({ "metadata": { "annotations": { REMOVE_PODS: order } } });
+    cluster.write(Method::PATCH, &path, MERGE_PATCH, &patch).await?;
+    crate::outln!("Node {name} is ordered to terminate pod {pod}.");
+    Ok(())
+}
+
+/// Runs it.
+///
+/// # Errors
+/// The orphan is not reported or is in use, or the API refused.
+pub async fn run(command: OrphansCommand) -> anyhow::Result<ExitCode> {
+    match command {
+        OrphansCommand::List(options) => list(&options).await?,
+        OrphansCommand::Adopt(options) => directories::adopt(&options).await?,
+        OrphansCommand::RemoveDirectory(options) => directories::remove(&options).await?,
+        OrphansCommand::RemovePod(options) => remove_pod(&options).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
