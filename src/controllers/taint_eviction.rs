@@ -2,6 +2,7 @@
 
 use crate::objects::{self, NODES, POD_NODE, PODS};
 use crate::{Action, Controller, Key, Now, Plan, WorkKey, pods};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_state::{Change, Object, View};
@@ -110,13 +111,12 @@ fn evict(view: &View, key: &WorkKey, now: &Now) -> Plan {
     };
     let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
     for taint in taints(&node) {
-        let by: Vec<&Toleration> = tolerations.iter().filter(|toleration| tolerates(toleration, &taint)).collect();
-        // The shortest one counts; one without seconds never ends.
-        let seconds = by.iter().filter_map(|toleration| toleration.toleration_seconds).min();
-        let left = match (by.is_empty(), seconds) {
-            (true, _) => Duration::ZERO,
-            (false, None) => continue,
-            (false, Some(seconds)) => {
+        // The first that matches counts, as upstream; one without seconds never ends.
+        let first = tolerations.iter().find(|toleration| tolerates(toleration, &taint));
+        let left = match first.map(|toleration| toleration.toleration_seconds) {
+            None => Duration::ZERO,
+            Some(None) => continue,
+            Some(Some(seconds)) => {
                 let tolerated = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
                 // An undated taint is dated first; its change asks for this pod again.
                 let Some(since) = &taint.time_added else {
@@ -125,7 +125,7 @@ fn evict(view: &View, key: &WorkKey, now: &Now) -> Plan {
                     }
                     continue;
                 };
-                tolerated.saturating_sub(now.since(since.0))
+                tolerated.saturating_sub(now.since(bound_at(&pod).map_or(since.0, |bound| bound.max(since.0))))
             }
         };
         if left.is_zero() {
@@ -134,6 +134,14 @@ fn evict(view: &View, key: &WorkKey, now: &Now) -> Plan {
         plan.requeue(left);
     }
     plan
+}
+
+/// When the pod came to its node. It gets its whole toleration on a node that was tainted before.
+fn bound_at(pod: &Pod) -> Option<Timestamp> {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let scheduled = conditions.find(|condition| condition.type_ == "PodScheduled" && condition.status == "True");
+    let time = scheduled.and_then(|condition| condition.last_transition_time.as_ref());
+    time.or(pod.metadata.creation_timestamp.as_ref()).map(|time| time.0)
 }
 
 fn leave(object: &Object, pod: &Pod, now: &Now) -> Plan {

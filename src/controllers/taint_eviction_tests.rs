@@ -26,8 +26,9 @@ fn pods_leave_when_their_tolerance_ends() {
         (json!([{"key": "k", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 30}]), Some(30)),
         (
             json!([{"operator": "Exists", "tolerationSeconds": 30}, {"key": "k", "operator": "Exists", "tolerationSeconds": 10}]),
-            Some(10),
+            Some(30),
         ),
+        (json!([{"operator": "Exists"}, {"key": "k", "operator": "Exists", "tolerationSeconds": 10}]), None),
         (json!([{"operator": "Exists"}]), None),
         (json!([{"key": "k"}]), None),
         (json!([{"key": "k", "value": "v"}]), Some(0)),
@@ -67,4 +68,16 @@ fn eviction_says_why() {
     assert!(text.contains("DeletionByTaintManager"), "{text}");
     assert!(text.contains("\ndelete pods x/p Background\n"), "{text}");
     assert!(text.ends_with("event pods x/p Normal TaintManagerEviction: Marking for deletion Pod x/p\n"), "{text}");
+}
+
+#[test]
+fn a_pod_that_comes_to_a_long_tainted_node_gets_its_whole_toleration() {
+    let (mut cluster, pod) = cluster(json!([{"key": "k", "operator": "Exists", "tolerationSeconds": 30}]), true);
+    cluster.pass(3600);
+    let now = raftsman_api::time::seconds(cluster.time);
+    cluster.edit(&pod, |pod| {
+        pod["status"]["conditions"] = json!([{"type": "PodScheduled", "status": "True", "lastTransitionTime": now}]);
+    });
+    assert_eq!(cluster.step(&TaintEviction, &pod).requeue_after, Some(Duration::from_secs(30)));
+    assert!(!cluster.view().get(&pod).unwrap().meta.deleting);
 }
