@@ -180,6 +180,11 @@ fn shown_as_waiting(input: &Input<'_>, container: &Container) -> bool {
 }
 
 fn ready(input: &Input<'_>, container: &Container, run: Option<&Run>) -> bool {
+    // After the machine was lost, its containers are recorded as running until new supervisors have settled how they ended.
+    let mut recorded = input.observed.iter().flat_map(|pod| &pod.containers);
+    if recorded.any(|it| it.pid.is_none() && run.is_some_and(|run| run.id.as_ref() == Some(&it.id))) {
+        return false;
+    }
     if container.readiness_probe.is_none() {
         return true;
     }

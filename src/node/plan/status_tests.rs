@@ -44,6 +44,15 @@ fn phases_follow_containers_and_policy() {
 }
 
 #[test]
+fn a_container_whose_process_is_gone_is_not_ready_even_before_its_end_is_recorded() {
+    let ready = |pid| {
+        let run = ContainerStatus { pid, ..running("c", 0, 0) };
+        condition(&look(&simple("Always"), vec![run], &prepared(&[]), 10), "Ready")
+    };
+    assert_eq!([ready(Some(7)), ready(None)], ["True", "False ContainersNotReady"]);
+}
+
+#[test]
 fn a_fenced_pod_begins_with_its_first_word() {
     let (pod, memory) = (simple("Always"), prepared(&[]));
     let begins = |pod: &Pod, epoch| {

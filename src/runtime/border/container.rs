@@ -245,6 +245,6 @@ pub struct ContainerStatus {
     pub user: Option<ContainerUser>,
     /// Where it is in its life.
     pub phase: ContainerPhase,
-    /// The process id on the host while it runs.
+    /// The process id on the host while it runs. Absent as soon as the process is gone, even if its end is not recorded yet.
     pub pid: Option<i32>,
 }

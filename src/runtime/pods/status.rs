@@ -149,7 +149,7 @@ impl Found {
             image_id: image.clone(),
             image: self.record.spec.image.clone(),
             limits: self.record.spec.limits.clone(),
-            pid: process.filter(|_| self.is_running()).map(|process| process.pid),
+            pid: process.filter(|process| self.is_running() && pidfd::is_alive(*process)).map(|process| process.pid),
             phase,
         }
     }
