@@ -176,6 +176,9 @@ impl Api {
         object: &mut Value,
         old: Option<&Value>,
     ) -> Result<(), Halt> {
+        if asking.caller.skips_admission {
+            return Ok(());
+        }
         let mut review = self.review(known, asking, operation, target, object, old);
         self.admission.iter().try_for_each(|plugin| plugin.mutate(&mut review))
     }
@@ -194,6 +197,9 @@ impl Api {
         old: Option<&Value>,
     ) -> Result<Effects, Halt> {
         let mut effects = Effects::default();
+        if asking.caller.skips_admission {
+            return Ok(effects);
+        }
         let review = self.review(known, asking, operation, target, object, old);
         self.admission.iter().try_for_each(|plugin| plugin.validate(&review, &mut effects))?;
         Ok(effects)

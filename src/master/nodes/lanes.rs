@@ -17,7 +17,8 @@ impl Lanes {
         match message {
             Message::Pod(report) => Some(report.uid.clone()),
             Message::Gone(report) => Some(report.uid.clone()),
-            Message::Admission(admission) => Some(admission.uid.clone()),
+            // Not behind the pod's status, which may be waiting for a webhook.
+            Message::Admission(admission) => Some(format!("admission of {}", admission.uid)),
             Message::Mirror(mirror) => Some(format!("{}/{}", mirror.namespace, mirror.name)),
             Message::Volume(report) => Some(report.uid.clone()),
             Message::Drivers(_) => Some("drivers".to_owned()),

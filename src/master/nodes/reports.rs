@@ -82,7 +82,9 @@ impl Reports {
     async fn admitted(&self, admission: &PodAdmission) -> Result<(), Refusal> {
         let target = pod_target(&admission.namespace, &admission.name)?.part(Subresource::Status);
         let mut other = false;
-        let modified = self.api.modify(&self.caller, &target, |pod| {
+        // A webhook that is down must not keep a pod frozen, and one that mutates must not undo the write.
+        let caller = Caller { skips_admission: true, ..self.caller.clone() };
+        let modified = self.api.modify(&caller, &target, |pod| {
             let own = pod["metadata"]["uid"] == *admission.uid && pod["spec"]["nodeName"] == *self.node;
             other = !own;
             let admitted = own.then(|| merge::admitted(pod, &admission.promise, jiff::Timestamp::now()));
