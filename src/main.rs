@@ -37,6 +37,8 @@ enum Command {
     Restore(raftsman_cli::backup::RestoreOptions),
     /// Make a cluster out of one surviving master, when a quorum is lost for good
     Recover(raftsman_cli::backup::RecoverOptions),
+    /// Let this host's frozen pods run again while no master can be reached
+    Thaw(raftsman_cli::frozen::ThawOptions),
     #[command(flatten)]
     Local(raftsman_local::Command),
     #[command(flatten)]
@@ -87,6 +89,7 @@ fn main() -> ExitCode {
             .map(|()| ExitCode::SUCCESS),
         Command::Restore(options) => block_on(restore(options)),
         Command::Recover(options) => block_on(recover(options)),
+        Command::Thaw(options) => block_on(raftsman_cli::frozen::thaw(options)),
         Command::Local(command) => block_on(raftsman_local::run(command)),
         Command::Client(command) => block_on(raftsman_cli::run(*command)),
         Command::Gateway(options) => {

@@ -1,21 +1,32 @@
 //! Fencing: a pod with an identity never runs twice, and none stays stuck on a dead node.
 //!
-//! A node renews its promise with the leader; a *fenced* pod runs only while the promise holds, and is frozen when it does
-//! not. The leader gives the pod's identity away (deletes the pod for good) only later than that. The rule, with `D` the
-//! deadline:
+//! A *fenced* pod runs only while its node's *promise* (a lease) holds, and is frozen when it does not. The leader gives the
+//! pod's identity away (deletes the pod for good) only once it knows that the promise has ended. With `D` the deadline:
 //!
-//! 1. The node sends a renewal at `s` on its CLOCK_BOOTTIME. The leader notes it at `r` on its own clock, *then* has a
-//!    majority confirm its leadership, then answers. The node's promise holds until `s + D`.
-//! 2. An answer that arrives while the promise holds moves it on. After a break every fenced pod needs a leader's word: a
-//!    write to the pod that is sent after the first new answer. A row of renewals without a break is an epoch.
-//! 3. The leader gives a pod away not before [`FencingRule::give_away_after`] since the newest `r` of its node, a new leader
-//!    not before that since its own beginning. The deletion compares the revision of the pod as it was *before* the
-//!    leader looked at its notes, so that a word that was given in between makes it fail.
-//! 4. The leader goes by what a Node says of its agent ([`ANNOTATION`]), so an agent fences at least what its Node says: it
+//! 1. The node sends a renewal at `s` on its CLOCK_BOOTTIME. The leader records it, *then* has a majority of masters confirm
+//!    its leadership, then responds. The promise holds until `s + D`.
+//! 2. While no leader responds, vouches from a quorum of the node's [`WitnessSet`] extend the promise in the same way, but only
+//!    while it still holds. An unbroken promise is an *epoch*; only a leader's response begins another.
+//! 3. In each epoch a pod needs a leader's *word* before it runs: a write to the pod.
+//! 4. The leader gives a pod away when it has not heard the node for [`FencingRule::give_away_after`], and a quorum of every
+//!    witness set that the Node lists has not vouched for as long. The deletion compares the revision that the pod had
+//!    *before* the leader looked at its records, so a word given in between makes it fail.
+//! 5. The leader goes by what a Node says of its agent ([`ANNOTATION`]), so an agent fences at least what its Node says: it
 //!    begins before it says so, and ends after its Node has said so. A pod that was given a word is fenced for its life.
+//! 6. A [`Mobility::Pinned`] pod is neither frozen nor given away.
 //!
-//! Why no identity runs twice: `s ≤ r`, so the leader's wait ends after the node's promise. Who leads later was elected after
-//! the majority confirmed, so after `s`, and waits in full. A word and a deletion are ordered by the pod's revision.
+//! `docs/fencing.md` has the safety argument.
+
+mod frozen;
+mod mobility;
+mod witnesses;
+
+pub use frozen::{FrozenReport, thaw_request_path};
+pub use mobility::Mobility;
+pub use witnesses::{
+    WITNESSES_ANNOTATION, WITNESSES_IN_USE_ANNOTATION, Witness, WitnessSet, confirms_silence, next_witness_sets,
+    witness_sets, witnesses_in_use,
+};
 
 use crate::config::{FencingMode, Timing};
 use k8s_openapi::api::core::v1::Pod;

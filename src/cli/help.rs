@@ -19,6 +19,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "restore",
             "recover",
             "orphans",
+            "thaw",
             "encryption",
             "gateway",
             "simulate",

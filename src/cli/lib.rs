@@ -17,6 +17,7 @@ pub mod describe;
 pub mod encryption;
 pub mod exec;
 pub mod flags;
+pub mod frozen;
 pub mod get;
 pub mod help;
 pub mod images;

@@ -119,3 +119,54 @@ fn the_nodes_own_word_counts() {
         assert_eq!([&running, &admitted, &unborn].map(|pod| deadline(pod, node)), expected, "its node {what}");
     }
 }
+
+#[test]
+fn a_node_with_witnesses_keeps_its_pods_until_they_confirm_its_silence() {
+    let (mut cluster, beats, controller) = world();
+    let sets = json!([{ "id": 1, "members": [{ "name": "n2", "address": "10.0.0.2:6445" }] }]).to_string();
+    cluster.edit(&Key::new(&NODES, "", "n1"), |node| {
+        node["metadata"]["annotations"][raftsman_api::fencing::WITNESSES_ANNOTATION] = sets.into();
+    });
+    let key = cluster.put(pod("vouched", true, true)).key.clone();
+    let deletes = |cluster: &mut Cluster| {
+        let plan = controller.plan(&cluster.view(), &key, &cluster.now());
+        plan.actions().any(|action| matches!(action, Action::Delete { .. }))
+    };
+    cluster.pass(100);
+    let plan = controller.plan(&cluster.view(), &key, &cluster.now());
+    assert!(plan.to_string().contains("FencingUnconfirmed") && plan.requeue_after.is_some(), "{plan}");
+    assert!(!deletes(&mut cluster));
+    beats.confirm_silence("n1", cluster.mono);
+    assert!(deletes(&mut cluster));
+    beats.beat("n1", cluster.mono);
+    cluster.pass(100);
+    assert!(!deletes(&mut cluster), "the confirmation is older than the node's last renewal");
+    cluster.remove(&Key::new(&NODES, "", "n1"));
+    assert!(deletes(&mut cluster), "deleting the Node says that the machine is off");
+}
+
+#[test]
+fn a_pod_that_may_be_pinned_to_its_node_is_never_given_away() {
+    let (mut cluster, _, controller) = world();
+    let here = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": ["n1"] });
+    let affinity = json!({ "required": { "nodeSelectorTerms": [{ "matchExpressions": [here] }] } });
+    for (name, volume) in
+        [("local", Some(json!({ "nodeAffinity": affinity }))), ("shared", Some(json!({}))), ("unknown", None)]
+    {
+        let mut pod = pod(name, true, true);
+        pod["spec"]["volumes"] = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": name } }]);
+        cluster.put(pod);
+        cluster.put(json!({
+            "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": name, "namespace": "x" },
+            "spec": { "volumeName": name },
+        }));
+        if let Some(spec) = volume {
+            cluster.put(
+                json!({ "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": name }, "spec": spec }),
+            );
+        }
+    }
+    cluster.pass(100);
+    cluster.settle(&[&controller]);
+    assert_eq!(cluster.names(&PODS), ["local", "unknown"]);
+}

@@ -4,9 +4,10 @@
 //! object when it has ended; a node that is not heard of says nothing, and its pods may well run on. This rule says when
 //! somebody else may remove the object; what makes it safe is in [`raftsman_api::fencing`].
 
-use crate::Now;
-use k8s_openapi::api::core::v1::{Node, Pod};
-use raftsman_api::fencing::{FencingRule, is_admitted};
+use crate::{Key, Now, objects};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use raftsman_api::fencing::{FencingRule, Mobility, is_admitted, witness_sets};
+use raftsman_state::{Resource, View};
 use std::time::Duration;
 
 /// Taint by which an administrator says that a node is down and its pods have ended (KEP-2268).
@@ -21,6 +22,23 @@ pub struct Promise {
     pub deadline: Duration,
     /// What is added for clocks that run at different speeds and for the stopping itself.
     pub margin: Duration,
+    /// Witnesses may have extended it: they have not confirmed its end.
+    pub may_be_vouched: bool,
+}
+
+impl Promise {
+    /// When the leader's wait ends.
+    pub fn wait_ends(&self) -> Duration {
+        self.renewed.saturating_add(self.deadline).saturating_add(self.margin)
+    }
+
+    /// The same promise, given what the witnesses of the pod's `node` have confirmed ([`crate::Heartbeats::silence_confirmed`]).
+    /// A pod without a word cannot start, whoever vouches.
+    #[must_use]
+    pub fn witnessed(self, pod: &Pod, node: Option<&Node>, confirmed: Option<Duration>) -> Self {
+        let has_witnesses = is_admitted(pod) && node.is_some_and(|node| !witness_sets(node).is_empty());
+        Self { may_be_vouched: has_witnesses && confirmed.is_none_or(|at| at < self.wait_ends()), ..self }
+    }
 }
 
 /// The verdict on one pod.
@@ -30,6 +48,8 @@ pub enum Verdict {
     Now,
     /// It is known to have ended after this long, if nothing is heard of its node until then.
     After(Duration),
+    /// The leader's wait ended this long ago, but the node's witnesses have not confirmed its silence.
+    Unconfirmed(Duration),
     /// Nobody knows: it stays as it is until its node, or an administrator, says something.
     Never,
 }
@@ -49,8 +69,9 @@ pub fn may_give_away(pod: &Pod, node: Option<&Node>, now: &Now, promise: Option<
     match (promise, node) {
         // A node that lives goes on giving signs: its own word comes first.
         (Some(promise), _) => {
-            let over = promise.renewed.saturating_add(promise.deadline).saturating_add(promise.margin);
+            let over = promise.wait_ends();
             match over.saturating_sub(now.mono) {
+                Duration::ZERO if promise.may_be_vouched => Verdict::Unconfirmed(now.mono.saturating_sub(over)),
                 Duration::ZERO => Verdict::Now,
                 left => Verdict::After(left),
             }
@@ -65,10 +86,7 @@ pub fn may_give_away(pod: &Pod, node: Option<&Node>, now: &Now, promise: Option<
 /// promise is believed to be shorter than `least`.
 pub fn promise(pod: &Pod, node: Option<&Node>, last_seen: Option<Duration>, least: Duration) -> Option<Promise> {
     let rule = match node {
-        Some(node) => {
-            let annotations = node.metadata.annotations.as_ref();
-            FencingRule::declared(least, |name| annotations.and_then(|all| all.get(name)).map(String::as_str))
-        }
+        Some(node) => declared_rule(node, least),
         // Nobody says any more what its agent does: to wait is never wrong.
         None => FencingRule { freeze: true, deadline: least },
     };
@@ -79,7 +97,26 @@ pub fn promise(pod: &Pod, node: Option<&Node>, last_seen: Option<Duration>, leas
         renewed: last_seen.unwrap_or(Duration::ZERO),
         deadline: rule.deadline,
         margin: rule.give_away_after().saturating_sub(rule.deadline),
+        may_be_vouched: false,
     })
+}
+
+/// The rule that a Node declares for its agent, with a deadline of at least `least`.
+pub fn declared_rule(node: &Node, least: Duration) -> FencingRule {
+    let annotations = node.metadata.annotations.as_ref();
+    FencingRule::declared(least, |name| annotations.and_then(|all| all.get(name)).map(String::as_str))
+}
+
+/// Whether the pod is known to be able to move. Its node may run any other pod unfenced.
+pub(crate) fn is_movable(pod: &Pod, view: &View) -> bool {
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    let of_claim = |name: &str| {
+        let claim = Key::new(&Resource::from("persistentvolumeclaims"), namespace, name);
+        let (_, claim) = objects::get::<PersistentVolumeClaim>(view, &claim)?;
+        let volume = Key::new(&Resource::from("persistentvolumes"), "", claim.spec.as_ref()?.volume_name.as_deref()?);
+        objects::get::<PersistentVolume>(view, &volume).map(|(_, volume)| Mobility::of_volume(&volume))
+    };
+    Mobility::of_pod(pod, of_claim) == Mobility::Movable
 }
 
 pub(crate) fn is_ready(node: &Node) -> bool {
@@ -110,7 +147,7 @@ mod tests {
         let out = json!([{"key": OUT_OF_SERVICE, "effect": "NoExecute"}]);
         let (alive, lost) = (node("True", json!([])), node("Unknown", json!([])));
         let (alive_out, lost_out) = (node("True", out.clone()), node("Unknown", out));
-        let promise = Promise { renewed: secs(100), deadline: secs(30), margin: secs(5) };
+        let promise = Promise { renewed: secs(100), deadline: secs(30), margin: secs(5), may_be_vouched: false };
         let at =
             |mono| Now { time: "2026-01-02T03:04:05Z".parse().unwrap(), mono, seed: 0, failure: None, wrote: None };
         for (what, pod, node, mono, promise, expected) in [

@@ -21,6 +21,7 @@ mod event_ttl;
 mod events;
 mod executor;
 pub mod fencing;
+mod fencing_witnesses;
 mod first_objects;
 mod flow_control;
 mod garbage;

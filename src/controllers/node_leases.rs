@@ -1,6 +1,7 @@
 //! Keeps `kube-node-lease`: what the leader heard of nodes, for whoever reads Leases (`kubectl describe node`).
 //!
-//! Signs of life themselves end in the leader's memory; nothing of ours decides by these objects.
+//! Signs of life themselves end in the leader's memory; these objects only tell a new leader whether it had a
+//! predecessor a moment ago.
 
 use crate::objects::{self, LEASES, NODES};
 use crate::simulation::is_simulated;

@@ -16,6 +16,10 @@ use std::time::Duration;
 
 /// A node without an object that was heard of so recently is about to register again (upstream `quarantineTime`).
 const QUARANTINE: Duration = Duration::from_secs(40);
+/// How soon a pod is looked at again while its node's witnesses are being asked.
+const CONFIRMATION_RECHECK: Duration = Duration::from_millis(200);
+/// Witnesses that have not confirmed after this long are reported in an Event, and waited for at this interval.
+const CONFIRMATION_OVERDUE: Duration = Duration::from_secs(3);
 /// How often ended pods are counted.
 const COUNT_EVERY: Duration = Duration::from_secs(20);
 
@@ -85,7 +89,8 @@ impl Controller for PodGc {
         // Read after the view: a word that the node was given in between has changed the pod's revision.
         let seen = pods::node_name(&pod).and_then(|node| self.heartbeats.last_seen(node));
         let bygone = seen.is_none() && pods::node_name(&pod).is_some_and(|node| is_bygone(view, node));
-        if bygone && !lost && fencing_is_up_to_its_node(&pod, node.as_deref(), self.fencing_deadline) {
+        let movable = lost || fencing::is_movable(&pod, view);
+        if bygone && !lost && (!movable || fencing_is_up_to_its_node(&pod, node.as_deref(), self.fencing_deadline)) {
             let node = pods::node_name(&pod).unwrap_or_default();
             let told = format!(
                 "Node {node} was not heard of since this cluster was restored, and may still run this pod: delete the node if it is no more"
@@ -93,13 +98,17 @@ impl Controller for PodGc {
             plan.push(objects::event(&object, ("v1", "Pod"), false, "NodeNotReady", told));
             return plan;
         }
+        let registered = node.clone();
         let (lost, node) = if bygone { (true, None) } else { (lost, node) };
         let left = if lost { quarantine(&pod, seen, now) } else { Duration::ZERO };
         if !left.is_zero() {
             plan.requeue(left);
             return plan;
         }
-        let promise = fencing::promise(&pod, node.as_deref(), seen, self.fencing_deadline);
+        let confirmed = pods::node_name(&pod).and_then(|node| self.heartbeats.silence_confirmed(node));
+        let promise = fencing::promise(&pod, node.as_deref(), seen, self.fencing_deadline)
+            .filter(|_| movable)
+            .map(|promise| promise.witnessed(&pod, registered.as_deref(), confirmed));
         match fencing::may_give_away(&pod, node.as_deref(), now, promise.as_ref()) {
             Verdict::Now => {
                 let mut chain = end(&object, &pod, lost, promise.is_some(), now);
@@ -114,6 +123,15 @@ impl Controller for PodGc {
                 plan.chain(chain);
             }
             Verdict::After(left) => plan.requeue(left),
+            Verdict::Unconfirmed(overdue) if overdue < CONFIRMATION_OVERDUE => plan.requeue(CONFIRMATION_RECHECK),
+            Verdict::Unconfirmed(_) => {
+                let name = pods::node_name(&pod).unwrap_or_default();
+                let text = format!(
+                    "Node {name} is silent, but too few of its witnesses confirm that it has stopped this pod. If the machine is off, run `kubectl delete node {name}`"
+                );
+                plan.push(objects::event(&object, ("v1", "Pod"), false, "FencingUnconfirmed", text));
+                plan.requeue(CONFIRMATION_OVERDUE);
+            }
             Verdict::Never => {}
         }
         plan

@@ -25,7 +25,7 @@ fn written_by(duty: &str) -> &'static [&'static str] {
 
         "node-controller" | "taint-eviction-controller" | "simulation-controller" => &["nodes", "pods"],
         "node-lease-controller" => &["leases"],
-        "node-ipam-controller" => &["nodes"],
+        "node-ipam-controller" | "fencing-witness-controller" => &["nodes"],
         "pod-garbage-collector" => &["pods", "leases"],
 
         "persistentvolume-binder" => &["persistentvolumes", "persistentvolumeclaims"],

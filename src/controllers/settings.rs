@@ -11,6 +11,7 @@ use crate::devices::DeviceClaims;
 use crate::disruption::Disruptions;
 use crate::endpoints::{self, EndpointSliceMirroring};
 use crate::event_ttl::EventTtl;
+use crate::fencing_witnesses::FencingWitnesses;
 use crate::first_objects::FirstObjects;
 use crate::flow_control::FlowControl;
 use crate::garbage::Garbage;
@@ -84,6 +85,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(ClusterRoleAggregation),
         Arc::new(NodeLeases { heartbeats: settings.heartbeats.clone() }),
         Arc::new(NodeLifecycle { heartbeats: settings.heartbeats.clone(), grace: settings.node_grace }),
+        Arc::new(FencingWitnesses { heartbeats: settings.heartbeats.clone() }),
         Arc::new(NodeIpam::new(&settings.pod_ranges)),
         Arc::new(ServiceCidrs),
         Arc::new(TaintEviction),

@@ -7,7 +7,7 @@ use crate::facts::{
 };
 use crate::images::{Collector, NodePeers, registries};
 use crate::pressure::{self, Pressure, Watch, goes_down};
-use crate::promise::{Fencing, Renewals, Standing};
+use crate::promise::{Fencing, FencingService, Monitor, PromiseState, Renewals};
 use crate::reconcile::{Carrying, Handed, MainLoop, Shared, kept_host_ports, pod_cidr, tend_directories};
 use crate::service::{AgentService, LayersService, Past, Services, StoreService, serve};
 use crate::statics::Sources;
@@ -146,20 +146,22 @@ impl Agent {
         let masters =
             config.masters.iter().map(|master| SocketAddr::new(master.address, config.ports.peer).to_string());
         let rule = Fencing::new(&config, desired.voters(), Arc::clone(&world));
-        let (row, standing) = watch::channel(Standing { epoch: doors.pods.promise().epoch, term: 0 });
+        let fencing = FencingService::new(&config.name);
+        let promise = Arc::new(PromiseState::open(&config, Arc::clone(&doors.pods), fencing.ledger()));
+        let standing = promise.standing();
         let known: Arc<RwLock<Vec<String>>> = Arc::default();
         let renewals = Renewals {
             identity: identity.clone(),
             cluster_id: config.cluster_id.clone(),
             node: config.name.clone(),
             masters: Arc::clone(&known),
-            pods: Arc::clone(&doors.pods),
-            most: Duration::from_secs(config.timing.fencing_deadline_seconds.into()),
-            standing: row,
+            address: config.address,
+            state: Arc::clone(&promise),
         };
         let tokens =
             TokenClient::new(identity.clone(), config.cluster_id.clone(), config.name.clone(), Arc::clone(&known));
         let heard = watch::Sender::new(None);
+        let synced = heard.subscribe();
         let carrying = Carrying {
             node: config.name.clone(),
             addresses: Arc::clone(&doors.addresses),
@@ -179,6 +181,7 @@ impl Agent {
             identity: identity.clone(),
             cluster_id: config.cluster_id.clone(),
             node: config.name.clone(),
+            address: config.address,
             masters: masters.collect(),
             outbox: Arc::clone(&outbox),
             desired,
@@ -219,6 +222,7 @@ impl Agent {
         doors.images.ask_first(Arc::new(peers));
         let (past, pods) = (Arc::<Past>::default(), Arc::clone(&doors.pods));
         let services = Services {
+            fencing,
             witness,
             layers: LayersService { images: Arc::clone(&doors.images), meeting },
             store: StoreService { images: Arc::clone(&doors.images) },
@@ -244,6 +248,9 @@ impl Agent {
             }
         });
         tasks.spawn(keep(String::new(), "telling a witness of connections", move || witnessed.clone().run()));
+        let monitor = Monitor { shared: Arc::clone(&shared), promise, synced };
+        let accepted = monitor.clone().wait_unless_own_cache();
+        tasks.spawn(keep(String::new(), "monitoring fenced pods", move || monitor.clone().run()));
         tasks.spawn(statics);
         let (drivers, tell) = (Arc::clone(&shared.volumes.drivers), teller.clone());
         tasks.spawn(async move {
@@ -308,7 +315,9 @@ impl Agent {
             }
         });
         let stream = tokio::spawn(client.run(stop.clone()));
-        main_loop.run(stop.clone()).await;
+        if stop.run_until_cancelled(accepted).await.is_some() {
+            main_loop.run(stop.clone()).await;
+        }
         // The stream first writes down where it stands.
         stop.cancel();
         let _ = stream.await;
@@ -384,6 +393,7 @@ async fn tell_node(shared: &Shared, certificate_end: Option<Timestamp>) {
         let (fencing, settled) = shared.rule.declare();
         let mut node =
             node_object(&shared.config, &shared.machine, fencing, &images, network_state, since, certificate_end);
+        shared.rule.report_witnesses(&mut node);
         say_unavailable(&mut node, dropped.as_deref(), dropped_since);
         say_reach(&mut node, &reach.borrow_and_update());
         say_pressure(&mut node, &pressure.borrow_and_update());

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// What this program can do.
-pub const LEVEL: u32 = 2;
+pub const LEVEL: u32 = 3;
 
 /// From this level on, members' disks hold what only programs of this level can read: records that are sealed.
 pub const SEALING: u32 = 2;
@@ -18,6 +18,9 @@ pub const SEALING: u32 = 2;
 const MEMBERS: &str = "raftsman/members";
 /// What the cluster does. The API does not serve it.
 pub const CLUSTER: &str = "raftsman/cluster";
+
+/// From this level on, every leader asks a node's witnesses before it gives a pod away, so nodes may rely on them.
+pub const FENCING_WITNESSES: u32 = 3;
 
 fn member_key(member: u64) -> Key {
     Key::new(&Resource::from(MEMBERS), "", &member.to_string())

@@ -49,6 +49,7 @@ spec:
     let there = c.k(&format!("get pods -l app=many --field-selector spec.nodeName={} -oname", first.node))?;
     ensure!(!there.is_empty(), "no stateless pod runs on {}", first.node);
     let available = Watching::kubectl(c, "deployment many", "{.status.availableReplicas}")?;
+    witnesses_settled(c)?;
     let cut = uptime()?;
     let begun = Instant::now();
     c.host("cut", &first.node)?;
@@ -123,47 +124,35 @@ fn handed_over(diary: &Diary, name: &str, node: &str) -> Result<(Line, Line)> {
     Ok((last, other))
 }
 
-/// One node is cut off and lives, another one is killed: a member of a StatefulSet gets a second self without anybody's help,
-/// and only when the first is frozen, or would be. The old one never runs again. A member that chose Kubernetes' way is
-/// neither frozen nor given away.
+/// A node is cut off and lives: a member of a StatefulSet is replaced without anybody's help, and only when the first is
+/// frozen. The old one never runs again. A member that chose Kubernetes' way is neither frozen nor given away. Then the
+/// replacement's node is killed; not at the same time, because two of three nodes could be vouching for each other.
 pub fn member_given_away(c: &Cluster, figures: &mut Figures) -> Result<()> {
     let diary = Diary::new(c)?;
     c.apply(&set(&diary, "keeper", json!({}), json!({})))?;
     c.k("rollout status statefulset/keeper --timeout=60s")?;
     let cut_node = c.field("pod keeper-0", ".spec.nodeName")?;
-    let requirement = json!({"key": "kubernetes.io/hostname", "operator": "NotIn", "values": [cut_node]});
-    let elsewhere = json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {
-        "nodeSelectorTerms": [{"matchExpressions": [requirement]}],
-    }}});
-    c.apply(&set(&diary, "killed", json!({}), json!({"affinity": elsewhere})))?;
     // It runs on and on where it is, so that is where it must be.
     let kubernetes = json!({"raftsman.io/fencing": "kubernetes"});
     c.apply(&set(&diary, "free", kubernetes, json!({"nodeSelector": {"kubernetes.io/hostname": cut_node}})))?;
-    for name in ["killed", "free"] {
-        c.k(&format!("rollout status statefulset/{name} --timeout=60s"))?;
-    }
-    for name in ["keeper", "killed", "free"] {
+    c.k("rollout status statefulset/free --timeout=60s")?;
+    for name in ["keeper", "free"] {
         writes(c, &diary, name)?;
     }
-    let (first, dead, free) = (diary.last("keeper")?, diary.last("killed")?, diary.last("free")?);
-    ensure!(first.node == cut_node && free.node == cut_node && dead.node != cut_node, "they run elsewhere");
+    let (first, free) = (diary.last("keeper")?, diary.last("free")?);
+    ensure!(first.node == cut_node && free.node == cut_node, "they run elsewhere");
     let uid = c.field("pod free-0", ".metadata.uid")?;
+    witnesses_settled(c)?;
     let (cut, begun) = (uptime()?, Instant::now());
     c.host("cut", &cut_node)?;
-    let (killed, begun_killed) = (uptime()?, Instant::now());
-    c.host("kill", &dead.node)?;
-    let both = [("keeper", &cut_node, begun, "cut off"), ("killed", &dead.node, begun_killed, "killed")];
-    for (name, node, begun, how) in both {
-        c.wait(&format!("the second self of {name} writes"), Duration::from_secs(120), || {
-            Ok(diary.last(name)?.node != *node)
-        })?;
-        figures.add(&format!("node {how} to a StatefulSet's member running elsewhere"), begun.elapsed());
-    }
+    let moved_from = |node: &str| {
+        c.wait("the replacement writes", Duration::from_secs(120), || Ok(diary.last("keeper")?.node != node)).map(drop)
+    };
+    moved_from(&cut_node)?;
+    figures.add("node cut off to a StatefulSet's member running elsewhere", begun.elapsed());
     let (last, other) = handed_over(&diary, "keeper", &cut_node)?;
     ensure!(last.at > cut + 20.0, "it was frozen after {} s already", last.at - cut);
     ensure!(other.at > cut + 25.0, "its name was given away after {} s already", other.at - cut);
-    let (old, new) = handed_over(&diary, "killed", &dead.node)?;
-    ensure!(new.at > killed + 25.0, "its name was given away after {} s already", new.at - killed);
     // The one that chose Kubernetes' way has gone on, and is nobody else.
     let gap = longest(&diary.lines("free"));
     ensure!(gap < 10.0, "a pod that is never frozen stood still for {gap} s");
@@ -171,29 +160,46 @@ pub fn member_given_away(c: &Cluster, figures: &mut Figures) -> Result<()> {
     ensure!(diary.last("free")?.life == free.life && diary.last("free")?.node == cut_node, "it was started again");
     ensure!(c.field("pod free-0", ".metadata.uid")? == uid, "a pod that is never given away was");
     c.host("heal", &cut_node)?;
-    c.host("start", &dead.node)?;
-    for node in [&cut_node, &dead.node] {
-        c.k(&format!("wait --for=condition=Ready node/{node} --timeout=60s"))?;
-    }
-    for name in ["keeper", "killed", "free"] {
-        c.wait(&format!("the set {name} is whole"), Duration::from_secs(60), || {
-            Ok(c.field(&format!("sts {name}"), ".status.readyReplicas")? == "1")
-        })?;
-    }
-    for (name, node, last) in [("keeper", &cut_node, &last), ("killed", &dead.node, &old)] {
-        c.wait("the node has cleaned up", PATIENCE, || Ok(!remembers(c, node, &format!("{name}-0"))?))?;
-        let lines = diary.lines(name);
-        ensure!(lines.iter().rfind(|line| line.node == *node) == Some(last), "{name} ran again on its old node");
-        writes(c, &diary, name)?;
-    }
+    c.k(&format!("wait --for=condition=Ready node/{cut_node} --timeout=60s"))?;
+    c.wait("the node has cleaned up", PATIENCE, || Ok(!remembers(c, &cut_node, "keeper-0")?))?;
+    let lines = diary.lines("keeper");
+    ensure!(lines.iter().rfind(|line| line.node == cut_node) == Some(&last), "it ran again on its old node");
     // Deleted while its node was away, it ends when the node is back, and only then has it a second self.
-    writes(c, &diary, "free")?;
+    c.wait("the other set is whole", Duration::from_secs(60), || Ok(diary.last("free")?.life != free.life))?;
     let lives: Vec<String> = diary.lines("free").into_iter().map(|line| line.life).collect();
     let ends = lives.iter().rposition(|life| *life == free.life);
     let begins = lives.iter().position(|life| *life != free.life);
-    ensure!(begins.is_none_or(|begins| ends < Some(begins)), "two of one name, of a pod that is never frozen");
-    c.k("delete statefulset keeper killed free --cascade=foreground --timeout=60s")?;
+    ensure!(ends < begins, "two of one name, of a pod that is never frozen");
+
+    witnesses_settled(c)?;
+    let (killed, begun) = (uptime()?, Instant::now());
+    c.host("kill", &other.node)?;
+    moved_from(&other.node)?;
+    figures.add("node killed to a StatefulSet's member running elsewhere", begun.elapsed());
+    let moved = diary.last("keeper")?.at - killed;
+    ensure!(moved > 25.0, "its name was given away after {moved} s already");
+    c.host("start", &other.node)?;
+    c.k(&format!("wait --for=condition=Ready node/{} --timeout=60s", other.node))?;
+    c.wait("the node has cleaned up", PATIENCE, || Ok(!remembers(c, &other.node, "keeper-0")?))?;
+    c.k("delete statefulset keeper free --cascade=foreground --timeout=60s")?;
     settled(c)
+}
+
+/// Waits until every node uses the one witness set that its Node lists, and that set has all other nodes.
+fn witnesses_settled(c: &Cluster) -> Result<()> {
+    c.wait("all nodes have their witnesses", PATIENCE, || {
+        let list: Value = serde_json::from_str(&c.k("get nodes -ojson")?)?;
+        let nodes = list["items"].as_array().context("no nodes")?;
+        for node in nodes {
+            let annotation = |name: &str| node["metadata"]["annotations"][name].as_str().unwrap_or("null");
+            let sets: Vec<Value> = serde_json::from_str(annotation("raftsman.io/fencing-witnesses"))?;
+            let in_use: Value = serde_json::from_str(annotation("raftsman.io/fencing-witnesses-in-use"))?;
+            let complete = |set: &Value| set["members"].as_array().is_some_and(|all| all.len() + 1 == nodes.len());
+            ensure!(matches!(&sets[..], [set] if set["id"] == in_use && complete(set)), "{sets:?}, in use: {in_use}");
+        }
+        Ok(true)
+    })
+    .map(drop)
 }
 
 /// The longest pause between two lines, in seconds.
@@ -221,8 +227,8 @@ fn remembers(c: &Cluster, node: &str, pod: &str) -> Result<bool> {
     Ok(records.any(named))
 }
 
-/// All masters are gone: fenced pods freeze at their deadline, everything else goes on; when they are back the same
-/// containers go on, and nothing is started again or moved.
+/// The quorum is lost, then the last master: all pods run on, also through a restart of their agent. A node that loses its
+/// witnesses too freezes its fenced pod until it is thawed by hand. When the masters are back nothing is started again or moved.
 pub fn no_masters(c: &Cluster, figures: &mut Figures) -> Result<()> {
     let diary = Diary::new(c)?;
     for (name, annotation) in [("keeper", "freeze"), ("free", "kubernetes")] {
@@ -283,15 +289,18 @@ spec:
     let first = diary.last("keeper")?;
     let restarts = diary.lines("crashing").len();
     let [m1, m2, m3] = c.masters();
+    witnesses_settled(c)?;
     c.host("kill", m1)?;
     c.host("kill", m2)?;
-    // From here on no renewal is acknowledged.
+    // From here on there is no quorum, and no renewal is acknowledged.
     let down = uptime()?;
+    c.host("stop", &first.node)?;
+    c.host("start", &first.node)?;
     c.host("kill", m3)?;
-    c.wait("the fenced pod is frozen", Duration::from_secs(90), || Ok(diary.silent("keeper")? > 3.0))?;
-    let frozen = diary.last("keeper")?.at - down;
-    figures.add("all masters down to fenced pods frozen", Duration::from_secs_f64(frozen.max(0.0)));
-    ensure!((20.0..34.0).contains(&frozen), "frozen after {frozen} s");
+    c.wait("the fenced pod outlives its deadline", Duration::from_secs(90), || {
+        Ok(diary.last("keeper")?.at > down + 40.0)
+    })?;
+    ensure!(longest(&diary.lines("keeper")) < 10.0, "the fenced pod stood still");
     ensure!(diary.silent("free")? < 3.0, "another pod does not run on");
     ensure!(longest(&diary.lines("free")) < 10.0, "another pod stood still");
     let asked = uptime()?;
@@ -299,12 +308,22 @@ spec:
     c.wait("a crashed container is started again", Duration::from_secs(60), || {
         Ok(diary.lines("crashing").len() > restarts)
     })?;
+    // Alone, the node cannot tell an outage from a partition.
+    c.host("cut", &first.node)?;
+    c.wait("the fenced pod is frozen", Duration::from_secs(60), || Ok(diary.silent("keeper")? > 3.0))?;
+    let status = c.raftsman(&format!("status --name {}", c.name))?;
+    ensure!(status.err.contains("default/keeper"), "status does not name the frozen pod: {}", status.err);
+    let config = c.dir().join(&first.node).join("config.yaml");
+    c.raftsman(&format!("thaw --config {}", config.display()))?.ok()?;
+    writes(c, &diary, "keeper")?;
+    c.host("heal", &first.node)?;
+    let back = Instant::now();
     for master in c.masters() {
         c.host("start", master)?;
     }
-    let back = Instant::now();
-    c.wait("the fenced pod goes on", Duration::from_secs(60), || Ok(diary.silent("keeper")? < 1.0))?;
-    figures.add("masters started to fenced pods thawed", back.elapsed());
+    let report = c.dir().join(&first.node).join("node/frozen.json");
+    c.wait("fencing resumes", Duration::from_secs(60), || Ok(!report.exists()))?;
+    figures.add("masters started to fencing resumed", back.elapsed());
     let thawed = diary.last("keeper")?;
     ensure!((&thawed.node, &thawed.life) == (&first.node, &first.life), "it was started again: {first:?}, {thawed:?}");
     c.wait("kubectl answers", Duration::from_secs(60), || Ok(c.kubectl(&["get", "nodes"])?.code == 0))?;

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const NODE: &str = "n1";
 
 /// What the program under test can do.
-const LEVEL: u64 = 2;
+const LEVEL: u64 = 3;
 
 /// From a program of an older version, which can less, to the one under test.
 pub fn all_hosts(c: &Cluster, figures: &mut Figures) -> Result<()> {

@@ -29,9 +29,12 @@ fn away(record: &Record, span: &Span) -> bool {
     fits && silent && !record.spans.iter().filter(other).any(meanwhile)
 }
 
-/// From when on the masters were left alone: each new leader waits anew.
+/// From when on the masters and the other nodes were left alone: each new leader waits anew, and so does a restarted witness.
 fn counts_from(record: &Record, span: &Span) -> Duration {
-    let disturbs = |other: &&Span| !std::ptr::eq(*other, span) && other.skipped.is_none() && other.touch.api;
+    let hits_witness = |other: &Span| other.hit.iter().any(|host| host.starts_with('n') && !span.hit.contains(host));
+    let disturbs = |other: &&Span| {
+        !std::ptr::eq(*other, span) && other.skipped.is_none() && (other.touch.api || hits_witness(other))
+    };
     let until = span.until.unwrap_or(Duration::MAX);
     let during = |at: &Duration| *at > span.from && *at < until;
     let ends = record.spans.iter().filter(disturbs).map(|other| other.over().saturating_add(Duration::from_secs(5)));

@@ -6,14 +6,20 @@ mod taints;
 mod tests;
 mod zones;
 
-use crate::objects::{self, NODES, POD_NODE};
-use crate::{Action, Controller, Heartbeats, Now, Plan, WorkKey, pods, simulation};
+use crate::objects::{self, LEASES, NODES, POD_NODE};
+use crate::{Action, Controller, Heartbeats, Now, Plan, WorkKey, node_leases, pods, simulation};
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_state::{Change, Object, View};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// How long a cluster that has just started waits for a node's first heartbeat (upstream `--node-startup-grace-period`).
+const STARTUP_GRACE: Duration = Duration::from_secs(60);
+/// A Lease that was this old when the leadership began has missed two renewals: there was no leader for a while.
+const STALE_LEASE: Duration = Duration::from_secs(25);
 
 /// The key that stands for all nodes: from which of them pods are evicted is one decision.
 fn evictions() -> WorkKey {
@@ -34,8 +40,19 @@ impl NodeLifecycle {
         simulation::is_simulated(node) && self.heartbeats.last_seen(node.key.name()).is_none()
     }
 
+    /// The node may still be booting: no leader has heard it since this master started, or for a long time before this
+    /// leadership. After an ordinary change of leader its Lease is fresh.
+    fn may_be_starting(&self, view: &View, name: &str, now: &Now) -> bool {
+        let Some(uptime) = self.heartbeats.uptime_before().filter(|_| self.heartbeats.last_seen(name).is_none()) else {
+            return false;
+        };
+        let lease = objects::get::<Lease>(view, &WorkKey::new(&LEASES, node_leases::NAMESPACE, name));
+        let renewed = lease.and_then(|(_, lease)| Some(lease.spec.as_ref()?.renew_time.as_ref()?.0));
+        renewed.is_some_and(|renewed| now.since(renewed).saturating_sub(now.mono) > uptime.min(STALE_LEASE))
+    }
+
     /// How long a node may still be silent; zero when it is lost. It has been silent no longer than it has been there.
-    fn left(&self, object: &Object, now: &Now) -> Duration {
+    fn left(&self, view: &View, object: &Object, now: &Now) -> Duration {
         if self.simulates(object) {
             return self.grace;
         }
@@ -43,7 +60,9 @@ impl NodeLifecycle {
         let silent = now.mono.saturating_sub(last.max(self.heartbeats.hears_since()));
         let created = objects::decode::<Node>(object).and_then(|node| node.metadata.creation_timestamp.clone());
         let age = created.map_or(silent, |created| now.since(created.0));
-        self.grace.saturating_sub(silent.min(age))
+        let left = self.grace.saturating_sub(silent.min(age));
+        let startup = STARTUP_GRACE.saturating_sub(now.mono);
+        if startup > left && self.may_be_starting(view, object.key.name(), now) { startup } else { left }
     }
 }
 
@@ -82,7 +101,7 @@ impl Controller for NodeLifecycle {
         let Some((object, node)) = objects::get::<Node>(view, key) else {
             return plan;
         };
-        let left = self.left(&object, now);
+        let left = self.left(view, &object, now);
         if left.is_zero() && judge::ready(&node) != Some("Unknown") {
             // The conditions first: taints and pods follow with the plan that this change asks for.
             plan.chain(judge::lost(&object, &node, now));
@@ -98,7 +117,8 @@ impl Controller for NodeLifecycle {
             }
         }
         if !left.is_zero() && !self.simulates(&object) {
-            plan.requeue(left);
+            // Its first heartbeat ends the startup grace, and changes no object.
+            plan.requeue(left.min(self.grace));
         }
         plan.within_bounds()
     }

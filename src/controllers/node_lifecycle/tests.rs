@@ -237,3 +237,26 @@ fn a_node_that_is_new_has_its_grace_however_long_somebody_leads() {
     let unknown = || Some("Unknown".to_owned());
     assert_eq!((ready(&world, "n2"), ready(&world, "n3")), (unknown(), unknown()));
 }
+
+#[test]
+fn a_cluster_that_has_just_started_waits_for_booting_nodes_and_a_new_leader_does_not() {
+    for (what, uptime, lease_age, lost_after) in [
+        ("the master has just booted", 2, 15, 60),
+        ("there was no quorum for a while", 9000, 300, 60),
+        ("the leader has changed", 9000, 12, 5),
+        ("a master that was restarted a moment ago took over", 15, 8, 5),
+    ] {
+        let mut world = World::new(&["n1", "n2"]);
+        world.beats = Arc::new(HeartbeatTable::after_uptime(Duration::from_secs(uptime)));
+        world.lifecycle.heartbeats = world.beats.clone();
+        let renewed = raftsman_api::time::micros(world.cluster.time - Duration::from_secs(lease_age));
+        world.cluster.put(json!({
+            "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+            "metadata": {"name": "n1", "namespace": "kube-node-lease"}, "spec": {"renewTime": renewed},
+        }));
+        world.pass(lost_after - 1, &["n2"]);
+        assert_eq!(world.ready(&node("n1")), "True", "{what}");
+        world.pass(1, &["n2"]);
+        assert_eq!(world.taints("n1"), LOST, "{what}");
+    }
+}

@@ -39,9 +39,9 @@ struct Member {
 }
 
 impl Member {
-    fn new(lifecycle: &NodeLifecycle, object: &Arc<Object>, now: &Now) -> Option<Self> {
+    fn new(lifecycle: &NodeLifecycle, view: &View, object: &Arc<Object>, now: &Now) -> Option<Self> {
         let node = objects::decode::<Node>(object)?;
-        let left = lifecycle.left(object, now);
+        let left = lifecycle.left(view, object, now);
         // Nodes that are cut off together fall silent together, but not in the same moment: the first one that is lost must not be
         // taken for the only one.
         let heard = left > lifecycle.grace / 2;
@@ -63,7 +63,7 @@ pub(super) fn evict(lifecycle: &NodeLifecycle, view: &View, now: &Now) -> Plan {
     let mut zones: BTreeMap<(&str, &str), Vec<Member>> = BTreeMap::new();
     for object in view.list(&NODES, None) {
         let label = |name| object.meta.label(name).unwrap_or("");
-        let member = Member::new(lifecycle, object, now);
+        let member = Member::new(lifecycle, view, object, now);
         zones.entry((label(REGION), label(ZONE))).or_default().extend(member);
     }
     let members = || zones.values().flatten();

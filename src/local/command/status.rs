@@ -8,8 +8,8 @@ use clap::Args;
 use raftsman_api::config::Role;
 use raftsman_cli::connect::{Cluster, Failure};
 use raftsman_cli::kubeconfig::Target;
-use raftsman_cli::masters;
 use raftsman_cli::status::{Masters, Nodes, Pods, Report};
+use raftsman_cli::{frozen, masters};
 use std::process::ExitCode;
 
 /// Which cluster: a local one by its name, else that of the kubeconfig, here or elsewhere.
@@ -47,6 +47,8 @@ impl StatusOptions {
 /// # Errors
 /// There is no such cluster, or none of its masters answers.
 pub async fn run(options: &StatusOptions) -> anyhow::Result<ExitCode> {
+    // First, and from the host's own files: pods are frozen when no master answers.
+    frozen::warn(std::path::Path::new(frozen::DEFAULT_CONFIG));
     let place = match options.here()? {
         Some(place) if options.which.is_said() || preflight::root().is_ok() => place,
         // Whoever may not look at processes sees what the masters show.
@@ -54,6 +56,7 @@ pub async fn run(options: &StatusOptions) -> anyhow::Result<ExitCode> {
     };
     preflight::root()?;
     let cluster = members::existing(&place)?.present();
+    cluster.of(Role::Node).for_each(|host| frozen::warn(&cluster.host_dir(host).join("config.yaml")));
     let api = wait::client(&cluster).await?;
     let (report, well) = look(&cluster, &api, &Namespaces::default(), &Links::here()?).await?;
     report.print(options.output.is_some());

@@ -4,6 +4,7 @@ use crate::backups::ScheduledBackups;
 use crate::duties::adapters::Adapters;
 use crate::duties::backend::BackendDuty;
 use crate::duties::carriers::Carriers;
+use crate::duties::fencing::SilenceChecks;
 use crate::duties::ready::ReadyClient;
 use crate::duties::services::ApiServices;
 use crate::duties::signing::Signing;
@@ -168,6 +169,10 @@ impl Duties {
             };
             over.clone().run_until_cancelled_owned(carriers.run())
         };
+        let fencing = || {
+            let checks = SilenceChecks::new(&self.config, store.clone(), heartbeats.clone(), clock.clone());
+            over.clone().run_until_cancelled_owned(checks.run())
+        };
         let connecting = || {
             let duty = BackendDuty { store: store.clone(), network: self.config.network.clone(), term };
             over.clone().run_until_cancelled_owned(duty.run())
@@ -178,6 +183,7 @@ impl Duties {
         };
         tokio::join!(
             panics::keep("load-balancer-carriers", carrying),
+            panics::keep("fencing-witnesses", fencing),
             panics::keep("network-backend", connecting),
             panics::keep("usages", measuring),
             panics::keep("certificates", signing),

@@ -6,6 +6,7 @@ mod built_in;
 mod carriers;
 mod executor;
 mod extenders;
+mod fencing;
 mod kubernetes;
 mod lead;
 mod local_services;

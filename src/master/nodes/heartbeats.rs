@@ -8,7 +8,7 @@ use raftsman_proto::v1::leader_client::LeaderClient;
 use raftsman_store::border::{Leadership, Store};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -33,17 +33,18 @@ struct Reign {
 pub struct LeaderMemory {
     reign: RwLock<Option<Reign>>,
     deadline: Duration,
+    started: Instant,
 }
 
 impl LeaderMemory {
     /// `deadline`: how long a promise to a node holds ([`raftsman_api::fencing`]).
     pub fn new(deadline: Duration) -> Self {
-        Self { reign: RwLock::new(None), deadline }
+        Self { reign: RwLock::new(None), deadline, started: Instant::now() }
     }
 
     /// A leadership begins, with a table and a clock of its own.
     pub fn begin(&self, term: u64) -> (Arc<HeartbeatTable>, Arc<SystemClock>) {
-        let table = Arc::new(HeartbeatTable::default());
+        let table = Arc::new(HeartbeatTable::after_uptime(self.started.elapsed()));
         let mut reign = self.reign.write();
         // Begun under the lock: nothing that an earlier reign noted is later than this clock's zero.
         let clock = SystemClock::new();

@@ -54,7 +54,7 @@ pub fn admitted(pod: &Value, promise: &str, now: jiff::Timestamp) -> Value {
     let mut admitted = pod.clone();
     let word = json!([{
         "type": fencing::CONDITION, "status": "True", "reason": "Admitted",
-        "message": format!("frozen when its node's renewals reach no leader for too long; admitted for {promise}"),
+        "message": format!("frozen if its node reaches neither a leader nor its witnesses for too long; admitted for {promise}"),
         "lastTransitionTime": raftsman_api::time::seconds(now),
     }]);
     admitted["status"]["conditions"] = conditions(&pod["status"]["conditions"], &word);

@@ -4,6 +4,7 @@ mod certificates;
 mod devices;
 mod feed;
 mod heartbeats;
+mod holder;
 mod lanes;
 mod leader;
 mod merge;

@@ -2,6 +2,7 @@
 
 use crate::nodes::certificates::certificate;
 use crate::nodes::feed::Feed;
+use crate::nodes::holder::Holder;
 use crate::nodes::leader::millis;
 use crate::nodes::stream::{self, ACK_WITHIN};
 use crate::nodes::{Ack, Relay, Reports, Router};
@@ -76,18 +77,22 @@ impl Masters for MastersService {
         let (out, answers) = mpsc::channel(64);
         let reports =
             Reports::new(self.0.api.clone(), &hello.node, self.0.scribe.clone()).authenticated_as(identity, &view);
+        let holder = Holder::new(&hello.node, &hello.address)?;
+        holder.claim(&reports).await?;
         let feed = Feed::new(&hello.node);
         let feed = if hello.mounts_tokens { feed } else { feed.without_tokens() };
         let feed = if hello.enforces_policies { feed.with_policies() } else { feed };
-        self.0.work.spawn(stream::run(self.0.clone(), feed, inbound, out, reports, view));
+        let serve = stream::run(self.0.clone(), feed, inbound, out.clone(), reports, view);
+        self.0.work.spawn(holder.while_holding(self.0.api.clone(), serve, out));
         Ok(Response::new(ReceiverStream::new(answers)))
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewResponse>, Status> {
         let identity = Identity::of(&request)?;
         identity.require(NODES)?;
-        let RenewRequest { cluster_id, node } = request.into_inner();
+        let RenewRequest { cluster_id, node, address } = request.into_inner();
         self.welcome(&identity, &cluster_id, &node)?;
+        Holder::new(&node, &address)?.check(&self.0.api.store().view())?;
         let seen = tokio::time::timeout(ACK_WITHIN, self.0.relay.seen(&node)).await;
         Ok(Response::new(match seen {
             Ok(Some(Ack { term, valid })) => RenewResponse { renewed: true, term, valid_ms: millis(valid) },

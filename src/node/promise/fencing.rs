@@ -5,12 +5,14 @@
 //! stop fencing, because a word for it may be on its way.
 
 use crate::world::World;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use parking_lot::RwLock;
 use raftsman_api::config::{HostConfig, Timing};
-use raftsman_api::fencing::{ANNOTATION, FREEZE, FencingRule, is_admitted};
+use raftsman_api::fencing::{
+    ANNOTATION, FREEZE, FencingRule, Mobility, WITNESSES_ANNOTATION, WITNESSES_IN_USE_ANNOTATION, is_admitted,
+};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 
 /// The rule of this node, as it follows from the masters that there are.
@@ -23,13 +25,23 @@ pub struct Fencing {
     world: Arc<RwLock<World>>,
     /// Identities were fenced, and still are.
     lasts: AtomicBool,
+    /// The id of the witness set in use, once a restarted agent would use it too.
+    witnesses_in_use: AtomicU64,
 }
 
 impl Fencing {
     /// `masters`: how many vote, 0 for nobody knows. One that only learns cannot take over when the only other is away.
     pub fn new(config: &HostConfig, masters: watch::Receiver<usize>, world: Arc<RwLock<World>>) -> Self {
         let (node, configured) = (config.name.clone(), config.masters.len());
-        Self { timing: config.timing, node, configured, masters, world, lasts: AtomicBool::new(false) }
+        Self {
+            timing: config.timing,
+            node,
+            configured,
+            masters,
+            world,
+            lasts: AtomicBool::new(false),
+            witnesses_in_use: AtomicU64::new(0),
+        }
     }
 
     /// Told when there are more masters, or fewer.
@@ -53,7 +65,33 @@ impl Fencing {
         let rule = self.wanted();
         let begins = rule.freeze || self.is_declared(&self.world.read());
         let freeze = self.lasts.fetch_or(begins, Ordering::SeqCst) || begins;
-        FencingRule { freeze, ..rule }.fences(pod)
+        FencingRule { freeze, ..rule }.fences(pod) && self.mobility(pod) != Mobility::Pinned
+    }
+
+    /// Whether the pod can move. An older leader may give any pod away, so all count as movable until the Node has witnesses,
+    /// which no such leader can follow.
+    pub fn mobility(&self, pod: &Pod) -> Mobility {
+        let world = self.world.read();
+        let annotations = world.node(&self.node).and_then(|node| node.metadata.annotations.as_ref());
+        if !annotations.is_some_and(|all| all.contains_key(WITNESSES_ANNOTATION)) {
+            return Mobility::Movable;
+        }
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        Mobility::of_pod(pod, |claim| {
+            let volume = world.claim(namespace, claim)?.spec.as_ref()?.volume_name.as_deref()?;
+            world.volume(volume).map(|volume| Mobility::of_volume(volume))
+        })
+    }
+
+    /// Sets the id that [`Self::report_witnesses`] reports. True if it has changed.
+    pub fn set_witnesses_in_use(&self, id: u64) -> bool {
+        self.witnesses_in_use.swap(id, Ordering::SeqCst) != id
+    }
+
+    /// Adds the witness set in use to the node's report.
+    pub fn report_witnesses(&self, node: &mut Node) {
+        let id = self.witnesses_in_use.load(Ordering::SeqCst).to_string();
+        node.metadata.annotations.get_or_insert_default().insert(WITNESSES_IN_USE_ANNOTATION.to_owned(), id);
     }
 
     /// What the Node is to say now. False: there will be more to say soon, though nothing else changes.

@@ -113,3 +113,26 @@ fn a_new_agent_goes_on_as_its_node_says() {
     assert_eq!(after.tell(), ("kubernetes", true));
     assert!(!after.fencing.fences(&after.pod("p", begun())));
 }
+
+#[test]
+fn a_pod_with_a_local_volume_is_not_fenced_once_no_older_leader_can_give_it_away() {
+    let bench = Bench::new(3);
+    let put = |resource: &str, namespace: &str, name: &str, json: Value| {
+        let key = (namespace.to_owned(), name.to_owned());
+        bench.world.write().put(resource, &key, json.to_string().as_bytes()).unwrap();
+    };
+    let volumes = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "c" } }]);
+    let pod = json!({ "metadata": { "namespace": "x" }, "spec": { "containers": [], "volumes": volumes } });
+    let pod: Pod = serde_json::from_value(pod).unwrap();
+    let volume = |key: &str| {
+        let term = json!({ "matchExpressions": [{ "key": key, "operator": "In", "values": ["n1"] }] });
+        json!({ "spec": { "nodeAffinity": { "required": { "nodeSelectorTerms": [term] } } } })
+    };
+    put("persistentvolumeclaims", "x", "c", json!({ "spec": { "volumeName": "v" } }));
+    put("persistentvolumes", "", "v", volume("kubernetes.io/hostname"));
+    assert!(bench.fencing.fences(&pod));
+    put("nodes", "", "n1", json!({ "metadata": { "annotations": { "raftsman.io/fencing-witnesses": "[]" } } }));
+    assert!(!bench.fencing.fences(&pod));
+    put("persistentvolumes", "", "v", volume("topology.kubernetes.io/zone"));
+    assert!(bench.fencing.fences(&pod));
+}

@@ -1,25 +1,54 @@
 //! The node's side of the rule in [`raftsman_api::fencing`]. Pure: time is passed in.
 
+use raftsman_api::fencing::WitnessSet;
 use raftsman_runtime::border::Promise;
 use std::time::Duration;
 
-/// Keeps the promise.
-#[derive(Debug, Clone, Copy)]
+/// Decides when the promise is extended, and when a new epoch begins.
+#[derive(Debug, Clone)]
 pub struct Keeper {
     promise: Promise,
     most: Duration,
+    /// How far the promise rests on a leader's response alone.
+    leader_until: Duration,
+    witnesses: Option<WitnessSet>,
+    thawed: bool,
 }
 
 impl Keeper {
     /// From the promise as an earlier agent left it. `most`: no promise holds for longer, whatever a leader says.
     pub fn new(promise: Promise, most: Duration) -> Self {
-        Self { promise, most }
+        Self { promise, most, leader_until: Duration::ZERO, witnesses: None, thawed: false }
     }
 
-    /// The promise.
-    #[cfg(test)]
+    /// Takes over what an earlier agent recorded in this boot.
+    #[must_use]
+    pub fn resuming(self, witnesses: Option<WitnessSet>, thawed_epoch: Option<u32>) -> Self {
+        Self { witnesses, thawed: thawed_epoch == Some(self.promise.epoch), ..self }
+    }
+
+    /// The current promise.
     pub fn promise(&self) -> Promise {
         self.promise
+    }
+
+    /// The set whose vouches count.
+    pub fn witnesses(&self) -> Option<&WitnessSet> {
+        self.witnesses.as_ref()
+    }
+
+    /// An administrator has suspended fencing, and no leader has responded since.
+    pub fn is_thawed(&self) -> bool {
+        self.thawed
+    }
+
+    /// Whether the promise is unbroken at `now`.
+    pub fn holds(&self, now: Duration) -> bool {
+        self.promise.admits(self.promise.epoch, now)
+    }
+
+    fn begin_epoch(&mut self, until: Duration) {
+        self.promise = Promise { epoch: self.promise.epoch.wrapping_add(1).max(1), until };
     }
 
     /// A leader has answered a renewal that was sent at `sent`: it holds for `valid` from then on. `now` is read after the
@@ -30,11 +59,41 @@ impl Keeper {
             // It took too long to be worth anything.
             return self.promise;
         }
-        if self.promise.epoch == 0 || now >= self.promise.until {
-            self.promise = Promise { epoch: self.promise.epoch.wrapping_add(1).max(1), until };
+        if std::mem::take(&mut self.thawed) || !self.holds(now) {
+            self.begin_epoch(until);
         }
+        self.leader_until = self.leader_until.max(until);
         self.promise.until = self.promise.until.max(until);
         self.promise
+    }
+
+    /// `vouches` members of the set with id `set` granted a request sent at `sent`. They cannot mend a broken promise: the
+    /// leader may have seen the break.
+    pub fn vouched(&mut self, set: u64, vouches: usize, sent: Duration, now: Duration) {
+        let quorum = self.witnesses.as_ref().is_some_and(|own| own.id == set && vouches >= own.vouches_needed());
+        if quorum && self.holds(now) {
+            self.promise.until = self.promise.until.max(sent.saturating_add(self.most));
+        }
+    }
+
+    /// Switches to another set, unless the promise may still rest on the present one, which the leader then stops asking.
+    pub fn adopt(&mut self, witnesses: Option<WitnessSet>, now: Duration) {
+        if self.holds(now) && self.promise.until <= self.leader_until {
+            self.witnesses = witnesses;
+        }
+    }
+
+    /// An administrator's order: begins an epoch that [`Self::extend_thaw`] keeps up until a leader responds.
+    pub fn thaw(&mut self, now: Duration) {
+        self.begin_epoch(now.saturating_add(self.most));
+        self.thawed = true;
+    }
+
+    /// Extends a thawed promise without asking anybody.
+    pub fn extend_thaw(&mut self, now: Duration) {
+        if self.thawed {
+            self.promise.until = now.saturating_add(self.most);
+        }
     }
 }
 
@@ -60,5 +119,19 @@ mod tests {
             let promise = keeper.renewed(seconds(sent), seconds(60), seconds(now));
             assert_eq!(promise, Promise { epoch, until: seconds(until) }, "sent at {sent}, answered at {now}");
         }
+    }
+
+    #[test]
+    fn a_thaw_lasts_until_a_leader_responds_and_then_every_pod_needs_a_word() {
+        let mut keeper = Keeper::new(Promise { epoch: 4, until: seconds(50) }, seconds(30));
+        keeper.extend_thaw(seconds(100));
+        assert!(!keeper.holds(seconds(100)));
+        keeper.thaw(seconds(100));
+        let mut keeper = Keeper::new(keeper.promise(), seconds(30)).resuming(None, Some(5));
+        keeper.extend_thaw(seconds(120));
+        assert_eq!(keeper.promise(), Promise { epoch: 5, until: seconds(150) });
+        assert_eq!(keeper.renewed(seconds(121), seconds(30), seconds(122)).epoch, 6);
+        keeper.extend_thaw(seconds(140));
+        assert_eq!(keeper.promise().until, seconds(151));
     }
 }

@@ -1,17 +1,16 @@
 //! The thread that renews.
 
-use super::Keeper;
+use super::{PromiseState, vouches};
 use crate::contain::{Again, caught};
 use crate::error::AgentError;
 use crate::stream::{CONNECT, Identity};
 use parking_lot::RwLock;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::{RenewRequest, RenewResponse};
-use raftsman_runtime::border::Pods;
 use raftsman_runtime::{boottime, hurry_this_thread};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
@@ -23,15 +22,6 @@ const PATIENCE: Duration = Duration::from_millis(1500);
 /// Between two masters.
 const NEXT: Duration = Duration::from_millis(100);
 
-/// Under which row of renewals the node stands.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Standing {
-    /// [`raftsman_runtime::border::Promise::epoch`].
-    pub epoch: u32,
-    /// The term of the leader that answered its first renewal in this life of the agent.
-    pub term: u64,
-}
-
 /// Renews the promise while the agent lives.
 pub struct Renewals {
     /// Who we are.
@@ -42,12 +32,10 @@ pub struct Renewals {
     pub node: String,
     /// Masters, `ip:port`, as far as they are known.
     pub masters: Arc<RwLock<Vec<String>>>,
-    /// Where the promise is written.
-    pub pods: Arc<dyn Pods>,
-    /// No promise holds for longer.
-    pub most: Duration,
-    /// Told when a row begins.
-    pub standing: watch::Sender<Standing>,
+    /// This host's address, which tells it from a clone.
+    pub address: IpAddr,
+    /// Takes the responses.
+    pub state: Arc<PromiseState>,
 }
 
 impl Renewals {
@@ -63,7 +51,8 @@ impl Renewals {
             runtime.block_on(async {
                 let renew = async {
                     let mut again = Again::new();
-                    while let Err(panic) = caught(self.renew()).await {
+                    let both = || async { tokio::join!(self.renew(), vouches::collect(&self.identity, &self.state)) };
+                    while let Err(panic) = caught(both()).await {
                         panic.log("", "renewing the node's promise");
                         again.pause().await;
                     }
@@ -78,7 +67,6 @@ impl Renewals {
     }
 
     async fn renew(&self) {
-        let mut keeper = Keeper::new(self.pods.promise(), self.most);
         let mut at: usize = rand::random_range(0..1024);
         loop {
             let masters = self.masters.read().clone();
@@ -86,7 +74,7 @@ impl Renewals {
                 && let Ok(endpoint) = self.identity.channel(master)
                 && let Ok(Ok(channel)) = timeout(PATIENCE, endpoint.connect_timeout(CONNECT).connect()).await
             {
-                self.at(channel, &mut keeper).await;
+                self.at(channel).await;
                 tracing::debug!(master, "no answer to a renewal; asking the next master");
             }
             at = at.wrapping_add(1);
@@ -95,25 +83,21 @@ impl Renewals {
     }
 
     /// Renews at one master until it does not answer.
-    async fn at(&self, channel: Channel, keeper: &mut Keeper) {
+    async fn at(&self, channel: Channel) {
         let mut client = MastersClient::new(channel);
         loop {
             let sent = boottime();
-            let request = RenewRequest { cluster_id: self.cluster_id.clone(), node: self.node.clone() };
+            let request = RenewRequest {
+                cluster_id: self.cluster_id.clone(),
+                node: self.node.clone(),
+                address: self.address.to_string(),
+            };
             let Ok(Ok(answer)) = timeout(PATIENCE, client.renew(request)).await else { return };
             let RenewResponse { renewed, term, valid_ms } = answer.into_inner();
             if !renewed {
                 return;
             }
-            let promise = keeper.renewed(sent, Duration::from_millis(valid_ms), boottime());
-            self.pods.set_promise(promise);
-            self.standing.send_if_modified(|standing| {
-                let news = standing.epoch != promise.epoch;
-                if news {
-                    *standing = Standing { epoch: promise.epoch, term };
-                }
-                news
-            });
+            self.state.renewed(sent, Duration::from_millis(valid_ms), term);
             sleep(EVERY.saturating_sub(boottime().saturating_sub(sent))).await;
         }
     }

@@ -4,15 +4,22 @@ use super::worker::Worker;
 use crate::plan::{Message, Retry};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_api::fencing::is_admitted;
 use raftsman_proto::v1::PodAdmission;
 
 impl Worker {
     pub(super) fn ask_word(&mut self, pod: &Pod, epoch: u32) {
+        let standing = *self.shared.standing.borrow();
+        if standing.thawed && standing.epoch == epoch && is_admitted(pod) {
+            // The administrator's order replaces the word, for pods that a leader admitted before.
+            self.memory.word = Some(epoch);
+            return;
+        }
         let metadata = &pod.metadata;
         let text = |part: &Option<String>| part.clone().unwrap_or_default();
         // Never the same words twice: each asking is a write, which is ordered with all others.
         let until = self.shared.pods.promise().until.as_secs_f64();
-        let term = self.shared.standing.borrow().term;
+        let term = standing.term;
         let promise = format!("term {term}, row {epoch} of renewals, {until:.3} s of boot time");
         self.memory.asked = Some((epoch, promise.clone()));
         let (namespace, name, uid) = (text(&metadata.namespace), text(&metadata.name), text(&metadata.uid));

@@ -14,6 +14,7 @@ use crate::tokens::PodTokens;
 use crate::volumes::VolumeError;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_api::fencing::Mobility;
 use raftsman_runtime::border::{PodStatus as Observed, ResolvedImage, RuntimeError};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -285,6 +286,10 @@ impl Worker {
         let fenced = observed.map_or_else(|| self.shared.rule.fences(&wanted.pod), |pod| pod.spec.fenced);
         if !fenced {
             return Fence::default();
+        }
+        if observed.is_none() && self.shared.rule.mobility(&wanted.pod) == Mobility::Unknown {
+            // No word is requested until its volumes show whether it needs one.
+            return Fence { fenced, ..Fence::default() };
         }
         let promise = self.shared.pods.promise();
         let holds = promise.admits(promise.epoch, raftsman_runtime::boottime()).then_some(promise.epoch);

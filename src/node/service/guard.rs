@@ -2,6 +2,7 @@
 
 use super::{AgentService, LayersService, StoreService};
 use crate::error::AgentError;
+use crate::promise::FencingService;
 use crate::stream::Identity;
 use crate::witness::WitnessService;
 use crate::world::World;
@@ -9,6 +10,7 @@ use parking_lot::RwLock;
 use raftsman_api::config::Role;
 use raftsman_pki::HostIdentity;
 use raftsman_proto::v1::agent_server::AgentServer;
+use raftsman_proto::v1::fencing_server::FencingServer;
 use raftsman_proto::v1::image_store_server::ImageStoreServer;
 use raftsman_proto::v1::layers_server::LayersServer;
 use raftsman_proto::v1::witness_server::WitnessServer;
@@ -41,6 +43,8 @@ pub struct Services {
     pub layers: LayersService,
     /// For masters and nodes.
     pub witness: WitnessService,
+    /// For masters and nodes.
+    pub fencing: FencingService,
 }
 
 /// Who connects and does not finish the handshake is let go after this.
@@ -107,6 +111,7 @@ pub async fn serve(
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
         .add_service(AgentServer::with_interceptor(services.agent, only(None, "masters")))
         .add_service(LayersServer::with_interceptor(services.layers, only(Some(NODES), "masters and nodes")))
+        .add_service(FencingServer::with_interceptor(services.fencing, only(Some(NODES), "masters and nodes")))
         .add_service(WitnessServer::with_interceptor(services.witness, only(Some(NODES), "masters and nodes")));
     Ok(async move {
         let served =
@@ -146,6 +151,7 @@ mod tests {
             },
             store: StoreService { images: Arc::clone(&images) },
             layers: LayersService { images, meeting: Arc::default() },
+            fencing: FencingService::new("n1"),
             witness: WitnessService {
                 addresses: Arc::new(FakeNetwork::default()),
                 silent: tokio::sync::watch::Sender::default().subscribe(),

@@ -2,7 +2,7 @@
 
 use super::desired::Desired;
 use super::outbox::Outbox;
-use super::session::{Speaker, session};
+use super::session::{Ended, Speaker, session};
 use crate::contain::caught;
 use crate::error::AgentError;
 use crate::promise::Standing;
@@ -26,6 +26,8 @@ pub(crate) const CONNECT: Duration = Duration::from_secs(1);
 const HANDSHAKE: Duration = Duration::from_secs(2);
 /// The first renewal is answered within this, if any master can.
 const FIRST_RENEWAL: Duration = Duration::from_millis(500);
+/// Between two attempts of a host whose node name another host holds.
+const NAME_TAKEN_RETRY_DELAY: Duration = Duration::from_secs(2);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
@@ -75,6 +77,8 @@ pub struct Client {
     pub cluster_id: String,
     /// The node's name.
     pub node: String,
+    /// This host's address, which tells it from a clone.
+    pub address: std::net::IpAddr,
     /// Masters of the configuration, `ip:port`.
     pub masters: Vec<String>,
     /// What is to be said.
@@ -158,12 +162,18 @@ impl Client {
         let speaker = Speaker {
             cluster_id: &self.cluster_id,
             node: &self.node,
+            address: self.address,
             outbox: &self.outbox,
             standing: self.standing.clone(),
             known: &self.known,
             heard: &self.heard,
         };
         match caught(session(&speaker, channel, &mut self.desired, welcomed)).await {
+            Ok(Ended::NameTaken(reason)) => {
+                tracing::error!(master, reason, "another host is registered under this node's name");
+                *welcomed = false;
+                tokio::time::sleep(NAME_TAKEN_RETRY_DELAY).await;
+            }
             Ok(ended) => tracing::warn!(master, reason = %ended, "stream ended, going on with the next master"),
             Err(panic) => {
                 panic.log("", "listening to a master");

@@ -26,6 +26,9 @@ pub enum Ended {
     /// The master refused or broke off.
     #[error("{0}")]
     Status(String),
+    /// Another host holds this node's name.
+    #[error("{0}")]
+    NameTaken(String),
     /// The master ended it in good order.
     #[error("the master closed the stream")]
     Closed,
@@ -43,6 +46,8 @@ pub struct Speaker<'a> {
     pub cluster_id: &'a str,
     /// The node's name.
     pub node: &'a str,
+    /// This host's address.
+    pub address: std::net::IpAddr,
     /// What is to be said.
     pub outbox: &'a Outbox,
     /// The row of renewals under which the node stands.
@@ -66,6 +71,7 @@ pub async fn session(speaker: &Speaker<'_>, channel: Channel, desired: &mut Desi
     let hello = Hello {
         cluster_id,
         node,
+        address: speaker.address.to_string(),
         revision,
         epoch,
         mounts_tokens: true,
@@ -79,7 +85,7 @@ pub async fn session(speaker: &Speaker<'_>, channel: Channel, desired: &mut Desi
     let call = timeout(SILENCE, client.connect(ReceiverStream::new(receiver))).await;
     let mut inbound = match call {
         Ok(Ok(response)) => response.into_inner(),
-        Ok(Err(status)) => return Ended::Status(text(&status)),
+        Ok(Err(status)) => return ended_by(&status),
         Err(_) => return Ended::Silent,
     };
     let mut acknowledged = Instant::now();
@@ -126,7 +132,7 @@ pub async fn session(speaker: &Speaker<'_>, channel: Channel, desired: &mut Desi
                     }
                 }
                 Ok(None) => return Ended::Closed,
-                Err(status) => return Ended::Status(text(&status)),
+                Err(status) => return ended_by(&status),
             },
             Ok(()) = standing.changed() => return Ended::Broken,
             () = beats.due() => {
@@ -146,8 +152,11 @@ pub async fn session(speaker: &Speaker<'_>, channel: Channel, desired: &mut Desi
     }
 }
 
-fn text(status: &tonic::Status) -> String {
+fn ended_by(status: &tonic::Status) -> Ended {
+    if status.code() == tonic::Code::AlreadyExists {
+        return Ended::NameTaken(status.message().to_owned());
+    }
     // A certificate that the master rejects shows only in the cause of a "transport error".
     let cause = std::error::Error::source(status).map(|cause| format!(" ({})", super::client::chain(cause)));
-    format!("{}: {}{}", status.code(), status.message(), cause.unwrap_or_default())
+    Ended::Status(format!("{}: {}{}", status.code(), status.message(), cause.unwrap_or_default()))
 }

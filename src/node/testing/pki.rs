@@ -22,7 +22,7 @@ impl TestPki {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec!["localhost".to_owned(), "127.0.0.1".to_owned()]).unwrap();
         params.distinguished_name.push(DnType::OrganizationName, organization);
-        params.distinguished_name.push(DnType::CommonName, "host");
+        params.distinguished_name.push(DnType::CommonName, "system:node:n1");
         let certificate = params.signed_by(&key, &self.issuer).unwrap().pem();
         (self.ca.clone(), certificate, key.serialize_pem())
     }

@@ -1,0 +1,211 @@
+//! Assigns each node its fencing witnesses ([`raftsman_api::fencing::WitnessSet`]).
+//!
+//! Witnesses are ready nodes, taken from the other zones in turn so that a lost zone takes few of its own nodes' witnesses
+//! along. Within a zone they are the successors on a hash ring, so a node that comes or goes changes only a few sets.
+
+use crate::fencing::is_ready;
+use crate::objects::{self, NODES};
+use crate::{Action, Controller, Heartbeats, Key, Now, Plan, WorkKey};
+use k8s_openapi::api::core::v1::Node;
+use raftsman_api::fencing::{WITNESSES_ANNOTATION, Witness, next_witness_sets, witness_sets, witnesses_in_use};
+use raftsman_state::level::{CLUSTER, FENCING_WITNESSES, cluster_level};
+use raftsman_state::{Change, Object, View};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+const ZONE: &str = "topology.kubernetes.io/zone";
+/// Bounds a node's traffic during an outage, whatever the size of the cluster.
+const MAX_WITNESSES: usize = 6;
+/// Only a node heard this recently gets a new set: for a dead one, it would be one more quorum that has to confirm.
+const RECENTLY_HEARD: Duration = Duration::from_secs(2);
+
+/// The controller.
+pub struct FencingWitnesses {
+    /// Heartbeats under this leadership.
+    pub heartbeats: Arc<dyn Heartbeats>,
+}
+
+/// The one key: every set depends on all nodes.
+fn all_nodes() -> WorkKey {
+    Key::new(&NODES, "", "")
+}
+
+/// The node as a witness, with its zone, if it can be one.
+fn candidate(object: &Object) -> Option<(&str, Witness)> {
+    let node = objects::decode::<Node>(object).filter(|node| is_ready(node) && witnesses_in_use(node).is_some())?;
+    let status = node.status.as_ref()?;
+    let ip = status.addresses.iter().flatten().find(|address| address.type_ == "InternalIP")?.address.parse().ok()?;
+    let port = u16::try_from(status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port).ok()?;
+    let witness = Witness { name: object.key.name().to_owned(), address: SocketAddr::new(ip, port) };
+    Some((object.meta.label(ZONE).unwrap_or(""), witness))
+}
+
+/// The candidates of each zone, ordered by the hash of their names.
+struct Rings<'a>(Vec<(&'a str, Vec<(u64, Witness)>)>);
+
+impl<'a> Rings<'a> {
+    fn new(candidates: impl Iterator<Item = (&'a str, Witness)>) -> Self {
+        let mut zones: BTreeMap<&str, Vec<(u64, Witness)>> = BTreeMap::new();
+        for (zone, witness) in candidates {
+            zones.entry(zone).or_default().push((position(&witness.name), witness));
+        }
+        zones.values_mut().for_each(|ring| ring.sort());
+        Self(zones.into_iter().collect())
+    }
+
+    fn choose(&self, name: &str, zone: &str) -> Vec<Witness> {
+        let own = position(name);
+        let successors = |ring: &[(u64, Witness)]| -> Vec<Witness> {
+            let (before, after) = ring.split_at(ring.partition_point(|(position, _)| *position < own));
+            let others = after.iter().chain(before).map(|(_, witness)| witness).filter(|witness| witness.name != name);
+            others.take(MAX_WITNESSES).cloned().collect()
+        };
+        let (before, after) = self.0.split_at(self.0.partition_point(|(other, _)| *other <= zone));
+        let foreign = after.iter().chain(before).filter(|(other, _)| *other != zone).take(MAX_WITNESSES);
+        let foreign: Vec<Vec<Witness>> = foreign.map(|(_, ring)| successors(ring)).collect();
+        let in_turn =
+            (0..MAX_WITNESSES).flat_map(|rank| foreign.iter().filter_map(move |ring| ring.get(rank).cloned()));
+        let local = before.last().filter(|(other, _)| *other == zone).map(|(_, ring)| successors(ring));
+        let mut chosen: Vec<Witness> = in_turn.chain(local.into_iter().flatten()).take(MAX_WITNESSES).collect();
+        chosen.sort();
+        chosen
+    }
+}
+
+/// A node's place on the ring. The multiplication scatters consecutive names, which often share a rack.
+fn position(name: &str) -> u64 {
+    let hash = objects::hash(&[name]);
+    (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
+impl Controller for FencingWitnesses {
+    fn name(&self) -> &'static str {
+        "fencing-witness-controller"
+    }
+
+    fn wants(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+        let listed = |object: &Object| {
+            objects::decode::<Node>(object).map(|node| (witness_sets(&node), witnesses_in_use(&node)))
+        };
+        let resource = &change.key().resource;
+        let matters = if *resource == *NODES {
+            let new = &change.object;
+            match change.previous.as_ref().filter(|_| !change.deleted) {
+                Some(old) => candidate(old) != candidate(new) || listed(old) != listed(new),
+                None => candidate(new).is_some(),
+            }
+        } else {
+            resource.as_str() == CLUSTER
+        };
+        if matters { vec![all_nodes()] } else { Vec::new() }
+    }
+
+    fn all(&self, _view: &View) -> Vec<WorkKey> {
+        vec![all_nodes()]
+    }
+
+    fn plan(&self, view: &View, _key: &WorkKey, now: &Now) -> Plan {
+        let mut plan = Plan::none();
+        if cluster_level(view) < FENCING_WITNESSES {
+            return plan;
+        }
+        let rings = Rings::new(view.list(&NODES, None).filter_map(|object| candidate(object)));
+        for object in view.list(&NODES, None) {
+            let Some(node) = objects::decode::<Node>(object) else { continue };
+            let Some(in_use) = witnesses_in_use(&node) else { continue };
+            let listed = witness_sets(&node);
+            let wanted = candidate(object).map(|(zone, own)| rings.choose(&own.name, zone));
+            let last_seen = self.heartbeats.last_seen(object.key.name());
+            let heard = last_seen.is_some_and(|at| now.mono.saturating_sub(at) < RECENTLY_HEARD);
+            if !heard && wanted.as_ref().is_some_and(|wanted| listed.last().is_none_or(|set| set.members != *wanted)) {
+                plan.requeue(RECENTLY_HEARD / 2);
+            }
+            let next = next_witness_sets(&listed, in_use, wanted.as_deref().filter(|_| heard), view.revision());
+            if next != listed {
+                let annotations = json!({ WITNESSES_ANNOTATION: json!(next).to_string() });
+                plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
+            }
+        }
+        plan.within_bounds()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::HeartbeatTable;
+    use crate::testing::Cluster;
+    use raftsman_api::fencing::WITNESSES_IN_USE_ANNOTATION;
+    use raftsman_state::level;
+
+    fn key(name: &str) -> Key {
+        Key::new(&NODES, "", name)
+    }
+
+    fn sets(cluster: &Cluster, name: &str) -> Vec<String> {
+        let node: Node = serde_json::from_value(cluster.json(&key(name))).unwrap();
+        let names = |members: &[Witness]| members.iter().map(|one| one.name.as_str()).collect::<Vec<_>>().join(" ");
+        witness_sets(&node).iter().map(|set| names(&set.members)).collect()
+    }
+
+    #[test]
+    fn sets_need_new_masters_and_new_agents_and_change_only_for_living_nodes() {
+        let (mut cluster, beats) = (Cluster::default(), Arc::new(HeartbeatTable::default()));
+        let controller = FencingWitnesses { heartbeats: beats.clone() };
+        for name in ["n1", "n2", "n3", "old"] {
+            let annotations = if name == "old" { json!({}) } else { json!({ WITNESSES_IN_USE_ANNOTATION: "0" }) };
+            cluster.put(json!({
+                "apiVersion": "v1", "kind": "Node", "metadata": { "name": name, "annotations": annotations },
+                "status": {
+                    "conditions": [{ "type": "Ready", "status": "True" }],
+                    "addresses": [{ "type": "InternalIP", "address": "10.0.0.1" }],
+                    "daemonEndpoints": { "kubeletEndpoint": { "Port": 6445 } },
+                },
+            }));
+            beats.beat(name, cluster.mono);
+        }
+        cluster.step(&controller, &all_nodes());
+        assert!(sets(&cluster, "n1").is_empty(), "an old master may still lead");
+        let report = level::report(&cluster.view(), 1, FENCING_WITNESSES, "").unwrap();
+        cluster.state.apply(1, &report);
+        let raise = level::raise(&cluster.view(), &[1], 1).unwrap();
+        cluster.state.apply(1, &raise);
+        cluster.step(&controller, &all_nodes());
+        assert_eq!(sets(&cluster, "n1"), ["n2 n3"]);
+        assert!(sets(&cluster, "old").is_empty());
+
+        cluster.pass(5);
+        beats.beat("n1", cluster.mono);
+        cluster.edit(&key("n3"), |node| node["status"]["conditions"][0]["status"] = "Unknown".into());
+        assert!(cluster.step(&controller, &all_nodes()).requeue_after.is_some());
+        assert_eq!(sets(&cluster, "n1"), ["n2 n3", "n2"]);
+        assert_eq!(sets(&cluster, "n2"), ["n1 n3"], "it is silent itself");
+        let node: Node = serde_json::from_value(cluster.json(&key("n1"))).unwrap();
+        let newest = witness_sets(&node).pop().unwrap().id.to_string();
+        cluster.edit(&key("n1"), |node| node["metadata"]["annotations"][WITNESSES_IN_USE_ANNOTATION] = newest.into());
+        cluster.step(&controller, &all_nodes());
+        assert_eq!(sets(&cluster, "n1"), ["n2"]);
+    }
+
+    #[test]
+    fn witnesses_come_from_the_other_zones_and_few_sets_change_with_a_node() {
+        let zone = |n: usize| ["a", "b", "c"][n % 3];
+        let witness = |n: usize| Witness { name: n.to_string(), address: ([10, 0, 0, 1], 6445).into() };
+        let rings = |count| Rings::new((0..count).map(|n| (zone(n), witness(n))));
+        let (before, after) = (rings(300), rings(301));
+        let mut changed = 0;
+        for n in 0..300 {
+            let chosen = before.choose(&n.to_string(), zone(n));
+            for other in ["a", "b", "c"] {
+                let count = chosen.iter().filter(|one| zone(one.name.parse().unwrap()) == other).count();
+                assert_eq!(count, if other == zone(n) { 0 } else { 3 }, "node {n}, zone {other}");
+            }
+            changed += usize::from(chosen != after.choose(&n.to_string(), zone(n)));
+        }
+        assert!(changed <= 30, "{changed} sets changed");
+    }
+}
