@@ -61,11 +61,12 @@ impl Put<'_> {
         let Some(before) = self.before else { return Priority::Ordinary };
         match resource {
             _ if self.meta.deleting && !before.meta.deleting && self.growth() <= DELETION_MARK => Priority::Exempt,
-            _ if self.meta.deleting => Priority::Critical,
-            "nodes" => Priority::Critical,
+            _ if self.meta.deleting && self.growth() == 0 => Priority::Critical,
+            "nodes" | "persistentvolumes" => Priority::Critical,
+            // A tenant can grow an object that its finalizer holds, and must not use up the nodes' margin that way.
+            _ if self.meta.deleting => Priority::Maintenance,
             "pods"
             | "endpoints"
-            | "persistentvolumes"
             | "persistentvolumeclaims"
             | "discovery.k8s.io/endpointslices"
             | "coordination.k8s.io/leases" => Priority::Maintenance,
