@@ -66,8 +66,8 @@ fn a_long_key_is_not_copied_for_each_field_below_it() {
     let below_key = |size: usize, field: fn(usize) -> String| {
         format!("\"{}\": {{{}}}", "k".repeat(1000 * size), joined(size, ",", field))
     };
-    let (repeated, unknown): (fn(usize) -> String, fn(usize) -> String) =
-        (|_| "\"a\":1".to_owned(), |at| format!("\"a{at}\":1"));
+    let repeated: fn(usize) -> String = |_| "\"a\":1".to_owned();
+    let unknown: fn(usize) -> String = |at| format!("\"a{at}\":1");
     for field in [repeated, unknown] {
         let schema =
             |size| definition.replace("\"properties\": {", &format!("\"properties\": {{{},", below_key(size, field)));

@@ -263,7 +263,7 @@ async fn what_was_stored_before_a_rule_still_reports_and_excuses_nothing_new() {
     let p = target("pods", "p");
     let mut stored = value(&f.create("pods", pod("p")).await.unwrap());
     set(&mut stored, "spec.restartPolicy", "Sometimes");
-    let ops = vec![super::encode::draft(&p, &stored).unwrap().put()];
+    let ops = vec![super::encode::draft(&p, stored).unwrap().put()];
     f.store.propose(Txn { ops, ..Txn::default() }).await.unwrap();
     let with = |path: &'static str, value: &'static str| {
         move |old: &Value| {

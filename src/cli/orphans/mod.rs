@@ -106,7 +106,7 @@ fn table(nodes: &[Value]) -> String {
 }
 
 async fn list(options: &Common) -> anyhow::Result<()> {
-    let all = Cluster::open(&options.target).await?.read(NODES).await?;
+    let all = options.choice.open().await?.read(NODES).await?;
     let nodes = all.list("items");
     let reports = nodes.iter().map(|node| (node.text("metadata.name").to_owned(), json!(reported_by(node))));
     if !options.json(&Value::Object(reports.collect()))? {

@@ -16,7 +16,6 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use capacity::Usage;
 pub use limits::Limits;
 pub use monitor::Monitor;
 pub use reserve::Reserve;
