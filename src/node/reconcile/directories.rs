@@ -39,6 +39,11 @@ fn delete_ordered(shared: &Shared) -> bool {
                 shared.warn_of_node("DirectoryKept", message);
                 String::new()
             }
+            Ok(Deletion::Void) => {
+                let message = format!("the directory of released volume {name} is kept: the masters were rolled back");
+                shared.warn_of_node("DirectoryKept", message);
+                String::new()
+            }
             Err(error) => {
                 tracing::warn!(volume = name, %error, "cannot delete the directory of a released volume; will retry");
                 finished = false;

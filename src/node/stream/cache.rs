@@ -28,6 +28,8 @@ pub struct Position {
     pub voters: usize,
     /// Orphaned pods: restored masters do not know them, and they run until their removal is ordered.
     pub kept: BTreeSet<Name>,
+    /// UIDs of volumes whose delete order came back with rolled-back masters, and may have been withdrawn since.
+    pub void_orders: BTreeSet<String>,
 }
 
 enum Step {

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::orphans::ordered_removals;
+use raftsman_api::volumes::DeleteOrder;
 use raftsman_proto::v1::{Delete, MasterList, Put, Synced, Welcome};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -200,6 +201,7 @@ impl Desired {
     /// An object as it now is.
     pub fn put(&mut self, put: Put) {
         self.saw(put.revision);
+        self.note_regression(&put);
         let name = (put.namespace, put.name);
         let taken = caught_now(|| self.world.write().put(&put.resource, &name, &put.json));
         let changes = match taken {
@@ -226,6 +228,33 @@ impl Desired {
                 tracing::error!(resource = key.0, name = ?key.1, error, "a master sent an object that cannot be read");
             }
         }
+    }
+
+    /// A volume older than its cached copy reveals a rollback even after the masters' revision has caught up. This is
+    /// stored before the copy is overwritten.
+    fn note_regression(&mut self, put: &Put) {
+        if put.resource != VOLUMES {
+            return;
+        }
+        let Some(cached) = self.world.read().volume(&put.name).cloned() else { return };
+        let revision = cached.metadata.resource_version.as_deref().and_then(|text| text.parse::<u64>().ok());
+        if revision.is_some_and(|revision| put.revision < revision) {
+            self.position.void_orders.extend(cached.metadata.uid.clone());
+            self.cache.position(&self.position);
+        }
+    }
+
+    /// At the end of a full sync: voids all pending delete orders after a rollback, and forgets those that are over.
+    fn void_orders(&mut self, rolled_back: bool) {
+        let mut world = self.world.write();
+        let void: BTreeSet<String> = world
+            .current_volumes()
+            .filter(|volume| matches!(DeleteOrder::of(volume), Some(DeleteOrder::Pending(_))))
+            .filter_map(|volume| volume.metadata.uid.clone())
+            .filter(|uid| rolled_back || self.position.void_orders.contains(uid))
+            .collect();
+        world.freshness.void_orders.clone_from(&void);
+        self.position.void_orders = void;
     }
 
     fn set_current(&self, (resource, (_, name)): &Key, current: bool) {
@@ -317,7 +346,9 @@ impl Desired {
             absent.retain(|(resource, _)| resource != POLICIES && resource != ADDRESSES);
         }
         // A lower revision in the same epoch means that all masters' disks were rolled back.
-        let restored = sync.epoch != self.position.epoch || synced.revision < sync.earlier_revision;
+        let rolled_back = synced.revision < sync.earlier_revision;
+        self.void_orders(rolled_back);
+        let restored = sync.epoch != self.position.epoch || rolled_back;
         let is_orphan = |name: &Name| (restored || self.position.kept.contains(name)) && self.may_be_orphan(name);
         let (orphans, gone): (Vec<Key>, Vec<Key>) =
             absent.into_iter().partition(|key| key.0 == PODS && is_orphan(&key.1));

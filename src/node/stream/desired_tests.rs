@@ -214,3 +214,29 @@ async fn volumes_are_current_only_on_the_stream_that_sent_them() {
     desired.disconnected();
     assert_eq!(current(), (None, 0));
 }
+
+#[tokio::test]
+async fn a_delete_order_that_returns_with_a_rollback_is_void_also_after_a_restart() {
+    let volume = |revision: u64, policy: &str| {
+        let annotations = json!({raftsman_api::volumes::DELETE_ORDER: "0/c"});
+        let json = json!({
+            "metadata": {"uid": "v", "resourceVersion": revision.to_string(), "annotations": annotations},
+            "spec": {"persistentVolumeReclaimPolicy": policy, "claimRef": {"uid": "c"}},
+            "status": {"phase": "Released"},
+        });
+        Put { revision, ..object("persistentvolumes", "", "pv", json) }
+    };
+    // The node has seen the volume at revision 40, and the cluster at 50.
+    for (ordered_at, revision, void) in [(45, 46, true), (10, 60, true), (55, 60, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let lives = [(volume(40, "Retain"), 50, false), (volume(ordered_at, "Delete"), revision, void)];
+        for (put, revision, void) in lives.into_iter().chain([(volume(ordered_at, "Delete"), 70, void)]) {
+            let (mut desired, world, _told) = open(dir.path());
+            desired.connected(&welcome(0), 1);
+            desired.put(put);
+            desired.synced(&Synced { revision });
+            desired.flush().await;
+            assert_eq!(world.read().freshness.void_orders.contains("v"), void, "{ordered_at} at {revision}");
+        }
+    }
+}

@@ -46,6 +46,8 @@ pub enum Deletion {
     Deleted,
     /// The directory stays, because this other volume refers to it.
     SharedWith(String),
+    /// The directory stays, because the order predates a rollback of the masters.
+    Void,
 }
 
 type Outcome = Result<Deletion, VolumeError>;
@@ -104,6 +106,9 @@ impl Host {
         let world = world.read();
         let same_directory = || world.current_volumes().filter(|other| directory_name(other) == Some(name));
         same_directory().find(|now| now.metadata.uid == volume.metadata.uid && is_ordered(&world, now, node))?;
+        if volume.metadata.uid.as_ref().is_some_and(|uid| world.freshness.void_orders.contains(uid)) {
+            return Some(Ok(Deletion::Void));
+        }
         if let Some(other) = same_directory().find(|other| DeleteOrder::of(other).is_none()) {
             return Some(Ok(Deletion::SharedWith(other.metadata.name.clone().unwrap_or_default())));
         }

@@ -157,3 +157,11 @@ fn a_directory_without_a_volume_is_reported_with_its_user() {
     fixture.world.write().freshness.epoch = None;
     assert_eq!(fixture.host.find_orphans(&fixture.world), None);
 }
+
+#[test]
+fn an_order_from_before_a_rollback_is_finished_without_deleting() {
+    let fixture = Fixture::new(&[ordered_volume()]);
+    fixture.world.write().freshness.void_orders.insert("v".to_owned());
+    assert_eq!(fixture.delete(), [Ok(Deletion::Void)]);
+    fixture.assert_kept("void");
+}
