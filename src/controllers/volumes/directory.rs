@@ -41,6 +41,6 @@ pub(super) fn reclaim(view: &View, volume: &PersistentVolume) -> Reclaim {
     }
 }
 
-fn deletes_on_order(node: &Node) -> bool {
+pub(super) fn deletes_on_order(node: &Node) -> bool {
     node.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(DELETES_ON_ORDER))
 }

@@ -127,7 +127,11 @@ impl Controller for Volumes {
             keys.extend(waiting(view, "", None));
         } else if key.resource == *NODES {
             // What it was to recycle is another one's now.
-            if change.deleted || objects::decode::<Node>(&change.object).is_some_and(|node| volume::is_down(&node)) {
+            let node = objects::decode::<Node>(&change.object);
+            let before = change.previous.as_ref().and_then(|before| objects::decode::<Node>(before));
+            let takes_orders = |node: &Option<Arc<Node>>| node.as_deref().is_some_and(directory::deletes_on_order);
+            let downgraded = takes_orders(&before) && !takes_orders(&node);
+            if change.deleted || downgraded || node.is_some_and(|node| volume::is_down(&node)) {
                 let volumes = view.by_index(VOLUME_NODE, key.name()).filter(|one| one.key.resource == *VOLUMES);
                 keys.extend(volumes.map(|volume| volume.key.clone()));
             }

@@ -2,6 +2,7 @@
 
 use raftsman_api::fencing;
 use raftsman_api::pod::RESIZE_CONDITIONS;
+use raftsman_api::volumes::DELETES_ON_ORDER;
 use serde_json::{Map, Value, json};
 
 /// The pod with the agent's status in it. `None` if the report is about another pod of that name.
@@ -94,6 +95,10 @@ pub fn node_metadata(node: &Value, reported: &Value) -> Value {
         all.extend(own.clone());
         // What its agent has nothing to say about goes.
         all.retain(|key, value| *value != "" || part == "labels" || !own.contains_key(key));
+        // A downgraded agent no longer declares it, and would never answer an order.
+        if !own.contains_key(DELETES_ON_ORDER) {
+            all.remove(DELETES_ON_ORDER);
+        }
         merged["metadata"][part] = Value::Object(all);
     }
     merged
@@ -163,6 +168,14 @@ mod tests {
         let reported = json!({"metadata": {"annotations": {"a": "", "d": "4"}}});
         let expected = json!({"b": "", "c": "3", "d": "4"});
         assert_eq!(node_metadata(&node, &reported)["metadata"]["annotations"], expected);
+    }
+
+    #[test]
+    fn a_downgraded_agent_is_no_longer_sent_delete_orders() {
+        let node = json!({"metadata": {"annotations": {DELETES_ON_ORDER: "true"}}});
+        assert_eq!(node_metadata(&node, &node), node);
+        let downgraded = json!({"metadata": {"annotations": {"a": "1"}}});
+        assert_eq!(node_metadata(&node, &downgraded), downgraded);
     }
 
     #[test]
