@@ -169,4 +169,6 @@ fn a_pod_that_may_be_pinned_to_its_node_is_never_given_away() {
     cluster.pass(100);
     cluster.settle(&[&controller]);
     assert_eq!(cluster.names(&PODS), ["local", "unknown"]);
+    let plan = controller.plan(&cluster.view(), &Key::new(&PODS, "x", "unknown"), &cluster.now());
+    assert_eq!(plan.requeue_after, Some(UNBOUND_CLAIM_RECHECK));
 }

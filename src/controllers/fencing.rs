@@ -107,8 +107,8 @@ pub fn declared_rule(node: &Node, least: Duration) -> FencingRule {
     FencingRule::declared(least, |name| annotations.and_then(|all| all.get(name)).map(String::as_str))
 }
 
-/// Whether the pod is known to be able to move. Its node may run any other pod unfenced.
-pub(crate) fn is_movable(pod: &Pod, view: &View) -> bool {
+/// Whether the pod can move. Unless it is known to, its node may run it unfenced.
+pub(crate) fn mobility(pod: &Pod, view: &View) -> Mobility {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let of_claim = |name: &str| {
         let claim = Key::new(&Resource::from("persistentvolumeclaims"), namespace, name);
@@ -116,7 +116,7 @@ pub(crate) fn is_movable(pod: &Pod, view: &View) -> bool {
         let volume = Key::new(&Resource::from("persistentvolumes"), "", claim.spec.as_ref()?.volume_name.as_deref()?);
         objects::get::<PersistentVolume>(view, &volume).map(|(_, volume)| Mobility::of_volume(&volume))
     };
-    Mobility::of_pod(pod, of_claim) == Mobility::Movable
+    Mobility::of_pod(pod, of_claim)
 }
 
 pub(crate) fn is_ready(node: &Node) -> bool {

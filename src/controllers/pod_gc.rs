@@ -8,7 +8,7 @@ use crate::objects::{self, LEASES, NODES, POD_NODE, PODS};
 use crate::plan::BURST;
 use crate::{Action, Controller, Heartbeats, Key, Now, Plan, WorkKey, node_leases, pods};
 use k8s_openapi::api::core::v1::{Node, Pod};
-use raftsman_api::fencing::has_identity;
+use raftsman_api::fencing::{Mobility, has_identity};
 use raftsman_state::{Change, Object, View};
 use serde_json::json;
 use std::sync::Arc;
@@ -20,6 +20,8 @@ const QUARANTINE: Duration = Duration::from_secs(40);
 const CONFIRMATION_RECHECK: Duration = Duration::from_millis(200);
 /// Witnesses that have not confirmed after this long are reported in an Event, and waited for at this interval.
 const CONFIRMATION_OVERDUE: Duration = Duration::from_secs(3);
+/// How often a deleted pod is looked at again whose claims do not show yet whether it can move.
+const UNBOUND_CLAIM_RECHECK: Duration = Duration::from_secs(10);
 /// How often ended pods are counted.
 const COUNT_EVERY: Duration = Duration::from_secs(20);
 
@@ -89,7 +91,8 @@ impl Controller for PodGc {
         // Read after the view: a word that the node was given in between has changed the pod's revision.
         let seen = pods::node_name(&pod).and_then(|node| self.heartbeats.last_seen(node));
         let bygone = seen.is_none() && pods::node_name(&pod).is_some_and(|node| is_bygone(view, node));
-        let movable = lost || fencing::is_movable(&pod, view);
+        let mobility = fencing::mobility(&pod, view);
+        let movable = lost || mobility == Mobility::Movable;
         if bygone && !lost && (!movable || fencing_is_up_to_its_node(&pod, node.as_deref(), self.fencing_deadline)) {
             let node = pods::node_name(&pod).unwrap_or_default();
             let told = format!(
@@ -132,6 +135,7 @@ impl Controller for PodGc {
                 plan.push(objects::event(&object, ("v1", "Pod"), false, "FencingUnconfirmed", text));
                 plan.requeue(CONFIRMATION_OVERDUE);
             }
+            Verdict::Never if mobility == Mobility::Unknown => plan.requeue(UNBOUND_CLAIM_RECHECK),
             Verdict::Never => {}
         }
         plan

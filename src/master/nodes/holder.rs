@@ -4,7 +4,7 @@
 use crate::nodes::Reports;
 use crate::nodes::reports::target;
 use k8s_openapi::api::core::v1::{Node, Pod};
-use raftsman_api::fencing::is_admitted;
+use raftsman_api::fencing::{has_identity, is_admitted};
 use raftsman_api::kind::Subresource;
 use raftsman_apiserver::write::{Api, Caller};
 use raftsman_controllers::objects::{self, NODES, POD_NODE};
@@ -69,16 +69,16 @@ impl Holder {
         self.rival(view).map_or(Ok(()), |rival| Err(self.conflict(&rival, "is registered")))
     }
 
-    /// Admits a new stream. The name passes to another address only when its holder is lost and has no fenced pod left, which
-    /// the newcomer's renewals would keep from being given away while it ran a second copy.
+    /// Admits a new stream. The name passes to another address only when its holder is lost and has no pod with an identity
+    /// left, of which the newcomer would run a second copy.
     pub async fn claim(&self, reports: &Reports) -> Result<(), Status> {
         let view = reports.api.store().view();
         let Some(rival) = self.rival(&view) else { return Ok(()) };
         let mut pods = view.by_index(POD_NODE, &self.node).filter_map(|pod| objects::decode::<Pod>(pod));
         let reason = if !rival.lost {
             "is alive"
-        } else if pods.any(|pod| is_admitted(&pod) && !is_terminal(&pod)) {
-            "may still run fenced pods"
+        } else if pods.any(|pod| (is_admitted(&pod) || has_identity(&pod)) && !is_terminal(&pod)) {
+            "may still run pods with an identity"
         } else {
             return self.take_over(reports, &rival).await;
         };

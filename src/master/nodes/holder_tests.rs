@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::duties::{ApiExecutor, StoreViews};
-use raftsman_api::fencing::CONDITION;
+use raftsman_api::fencing::{CONDITION, WITNESSES_IN_USE_ANNOTATION, witnesses_in_use};
 use raftsman_apiserver::write::{DeleteOptions, WriteOptions};
 use raftsman_controllers::{Scribe, SystemClock};
 use raftsman_proto::v1::{NodeReport, PodAdmission, PodReport};
@@ -55,7 +55,7 @@ async fn admit(reports: &Reports, uid: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_second_host_gets_a_nodes_name_only_when_the_first_is_lost_and_has_no_fenced_pods() {
+async fn a_second_host_gets_a_nodes_name_only_when_the_first_is_lost_and_has_no_identities() {
     let (reports, uid) = node_with_pod().await;
     let claim = async |address: &str| Holder::new("n1", address).unwrap().claim(&reports).await;
     let renew = |address: &str| Holder::new("n1", address).unwrap().check(&reports.api.store().view());
@@ -66,10 +66,16 @@ async fn a_second_host_gets_a_nodes_name_only_when_the_first_is_lost_and_has_no_
 
     assert_eq!(admit(&reports, &uid).await, "");
     report(&reports, "Unknown").await;
-    assert!(claim(CLONE).await.unwrap_err().message().contains("fenced pods"));
+    assert!(claim(CLONE).await.unwrap_err().message().contains("pods with an identity"));
     assert!(renew(CLONE).is_err() && renew(ORIGINAL).is_ok());
 
     let pod = target("", "pods", "x", "db").unwrap();
+    reports.api.delete(&administrator(), &pod, &DeleteOptions::now(&uid)).await.unwrap();
+    let volumes = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "local" } }]);
+    let spec = json!({ "nodeName": "n1", "containers": [{ "name": "c", "image": "i" }], "volumes": volumes });
+    let unfenced = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "db" }, "spec": spec });
+    let uid = create(&reports.api, "", "pods", "x", unfenced).await;
+    assert!(claim(CLONE).await.is_err(), "an unfenced pod with a claim would run twice too");
     reports.api.delete(&administrator(), &pod, &DeleteOptions::now(&uid)).await.unwrap();
     claim(CLONE).await.unwrap();
     assert!(renew(CLONE).is_ok() && renew(ORIGINAL).is_err());
@@ -95,4 +101,23 @@ async fn a_failing_status_webhook_does_not_keep_a_fenced_pod_from_being_admitted
     let view = reports.api.store().view();
     let pod = view.by_index(POD_NODE, "n1").next().unwrap();
     assert!(String::from_utf8_lossy(&pod.json).contains(CONDITION));
+}
+
+#[tokio::test]
+async fn a_downgraded_agent_and_one_whose_certificate_lacks_its_address_stop_being_witnesses() {
+    let (reports, _) = node_with_pod().await;
+    let node = target("", "nodes", "", "n1").unwrap();
+    let capable = json!({ WITNESSES_IN_USE_ANNOTATION: "7" });
+    // The certificate of these reports names no address.
+    for (annotations, addresses, expected) in [
+        (capable.clone(), json!([]), Some(7)),
+        (json!({}), json!([]), None),
+        (capable.clone(), json!([]), Some(7)),
+        (capable, json!([{ "type": "InternalIP", "address": ORIGINAL }]), None),
+    ] {
+        let report = json!({ "metadata": { "annotations": annotations }, "status": { "addresses": addresses } });
+        reports.node(&NodeReport { json: report.to_string().into() }).await.unwrap();
+        let stored = reports.api.modify(&administrator(), &node, |_| None).await.unwrap();
+        assert_eq!(witnesses_in_use(&objects::decode::<Node>(&stored).unwrap()), expected, "{report}");
+    }
 }

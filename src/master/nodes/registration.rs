@@ -3,6 +3,7 @@
 //! Admission would refuse the whole report for one label, and the node's status with it.
 
 use crate::nodes::Reports;
+use raftsman_api::fencing::WITNESSES_IN_USE_ANNOTATION;
 use raftsman_api::meta;
 use raftsman_api::value::{At, copy};
 use raftsman_apiserver::admission::node_may_set_label;
@@ -19,6 +20,11 @@ pub(super) fn permitted(user: &UserInfo, name: &str, reported: &Value, stored: O
     for field in ["metadata.annotations", "spec.taints", "status"] {
         copy(&mut node, reported, field);
     }
+    let is_witness = |node: &Value| meta::annotation(node, WITNESSES_IN_USE_ANNOTATION).is_some();
+    if stored.is_some_and(is_witness) && !is_witness(reported) && node["metadata"]["annotations"].is_object() {
+        // A downgraded agent cannot answer as a witness. The empty value removes the annotation.
+        node["metadata"]["annotations"][WITNESSES_IN_USE_ANNOTATION] = "".into();
+    }
     let mut rejected = Vec::new();
     for (key, value) in meta::labels(reported) {
         let is_unchanged = stored.is_some_and(|stored| meta::label(stored, key) == Some(value));
@@ -32,16 +38,30 @@ pub(super) fn permitted(user: &UserInfo, name: &str, reported: &Value, stored: O
 }
 
 impl Reports {
+    /// The reported address, if the node's certificate does not name it.
+    fn uncertified_address(&self, reported: &Value) -> Option<IpAddr> {
+        let internal = reported.list("status.addresses").iter().find(|address| address.text("type") == "InternalIP");
+        let address = internal.and_then(|address| address.text("address").parse::<IpAddr>().ok());
+        address.filter(|address| !self.identity.certificate.addresses.contains(address))
+    }
+
+    /// Keeps a node that nobody can connect to from being chosen as a fencing witness.
+    pub(super) fn without_unreachable_witness(&self, mut reported: Value) -> Value {
+        if self.uncertified_address(&reported).is_some()
+            && let Some(annotations) = reported.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut)
+        {
+            annotations.remove(WITNESSES_IN_USE_ANNOTATION);
+        }
+        reported
+    }
+
     /// Warns of labels that were left out, and of an address that masters cannot verify.
     pub(super) fn warn_of_mistakes(&self, reported: &Value, rejected: &[String]) {
         if !rejected.is_empty() {
             let labels = rejected.join(", ");
             self.warn("LabelsRejected", format!("a node may not set {labels} on itself; use `kubectl label node`"));
         }
-        let internal = reported.list("status.addresses").iter().find(|address| address.text("type") == "InternalIP");
-        let address = internal.and_then(|address| address.text("address").parse::<IpAddr>().ok());
-        let named = &self.identity.certificate.addresses;
-        if let Some(address) = address.filter(|address| !named.contains(address)) {
+        if let Some(address) = self.uncertified_address(reported) {
             let message = format!(
                 "the node's certificate does not name its address {address}, so logs, exec and port-forward fail; \
                  `raftsman pki issue` makes a new one"

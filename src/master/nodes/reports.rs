@@ -128,6 +128,7 @@ impl Reports {
     pub async fn node(&self, report: &NodeReport) -> Result<(), Status> {
         let reported: Value = serde_json::from_slice(&report.json)
             .map_err(|e| Status::bad_request(format!("report of node {}: {e}", self.node)))?;
+        let reported = self.without_unreachable_witness(reported);
         let target = target("", "nodes", "", &self.node)?;
         let options = WriteOptions::default();
         let permitted =

@@ -11,6 +11,8 @@ pub struct Keeper {
     most: Duration,
     /// How far the promise rests on a leader's response alone.
     leader_until: Duration,
+    /// What the last leader granted. Vouches last no longer, even if `most` was raised while no leader could learn of it.
+    granted: Duration,
     witnesses: Option<WitnessSet>,
     thawed: bool,
 }
@@ -18,13 +20,24 @@ pub struct Keeper {
 impl Keeper {
     /// From the promise as an earlier agent left it. `most`: no promise holds for longer, whatever a leader says.
     pub fn new(promise: Promise, most: Duration) -> Self {
-        Self { promise, most, leader_until: Duration::ZERO, witnesses: None, thawed: false }
+        Self { promise, most, leader_until: Duration::ZERO, granted: most, witnesses: None, thawed: false }
     }
 
     /// Takes over what an earlier agent recorded in this boot.
     #[must_use]
     pub fn resuming(self, witnesses: Option<WitnessSet>, thawed_epoch: Option<u32>) -> Self {
         Self { witnesses, thawed: thawed_epoch == Some(self.promise.epoch), ..self }
+    }
+
+    /// Takes over the last grant that an earlier agent recorded, if there is one.
+    #[must_use]
+    pub fn with_grant(self, granted: Option<Duration>) -> Self {
+        Self { granted: granted.map_or(self.most, |granted| granted.min(self.most)), ..self }
+    }
+
+    /// How long a vouch lasts.
+    pub fn granted(&self) -> Duration {
+        self.granted
     }
 
     /// The current promise.
@@ -62,6 +75,7 @@ impl Keeper {
         if std::mem::take(&mut self.thawed) || !self.holds(now) {
             self.begin_epoch(until);
         }
+        self.granted = valid.min(self.most);
         self.leader_until = self.leader_until.max(until);
         self.promise.until = self.promise.until.max(until);
         self.promise
@@ -72,7 +86,7 @@ impl Keeper {
     pub fn vouched(&mut self, set: u64, vouches: usize, sent: Duration, now: Duration) {
         let quorum = self.witnesses.as_ref().is_some_and(|own| own.id == set && vouches >= own.vouches_needed());
         if quorum && self.holds(now) {
-            self.promise.until = self.promise.until.max(sent.saturating_add(self.most));
+            self.promise.until = self.promise.until.max(sent.saturating_add(self.granted));
         }
     }
 
@@ -119,6 +133,17 @@ mod tests {
             let promise = keeper.renewed(seconds(sent), seconds(60), seconds(now));
             assert_eq!(promise, Promise { epoch, until: seconds(until) }, "sent at {sent}, answered at {now}");
         }
+    }
+
+    #[test]
+    fn a_deadline_that_is_raised_during_an_outage_does_not_lengthen_vouches() {
+        let mut before = Keeper::new(Promise::default(), seconds(30));
+        before.renewed(seconds(100), seconds(30), seconds(100));
+        let set = WitnessSet { id: 1, members: Vec::new() };
+        let mut keeper =
+            Keeper::new(before.promise(), seconds(120)).resuming(Some(set), None).with_grant(Some(before.granted()));
+        keeper.vouched(1, 0, seconds(110), seconds(110));
+        assert_eq!(keeper.promise().until, seconds(140));
     }
 
     #[test]

@@ -31,6 +31,7 @@ struct Record {
     boot_id: String,
     witnesses: Option<WitnessSet>,
     thawed_epoch: Option<u32>,
+    granted: Option<Duration>,
 }
 
 /// The node's promise.
@@ -53,6 +54,7 @@ impl PromiseState {
         let saved = found.unwrap_or(Record { boot_id, ..Record::default() });
         let deadline = Duration::from_secs(config.timing.fencing_deadline_seconds.into());
         let keeper = Keeper::new(pods.promise(), deadline).resuming(saved.witnesses.clone(), saved.thawed_epoch);
+        let keeper = keeper.with_grant(saved.granted);
         let standing =
             watch::Sender::new(Standing { epoch: keeper.promise().epoch, term: 0, thawed: keeper.is_thawed() });
         Self { keeper: Mutex::new(keeper), ledger, pods, standing, path, saved: Mutex::new(saved) }
@@ -99,7 +101,8 @@ impl PromiseState {
             .update(|keeper, _| (keeper.witnesses().cloned(), keeper.is_thawed().then_some(keeper.promise().epoch)));
         let id = witnesses.as_ref().map_or(0, |set| set.id);
         let saved = self.saved.lock().clone();
-        let record = Record { boot_id: saved.boot_id.clone(), witnesses, thawed_epoch };
+        let granted = Some(self.keeper.lock().granted());
+        let record = Record { boot_id: saved.boot_id.clone(), witnesses, thawed_epoch, granted };
         if record != saved {
             replace_file(&self.path, serde_json::to_vec(&record)?).await?;
             *self.saved.lock() = record;
