@@ -2,12 +2,13 @@
 
 use crate::members::Facts;
 use crate::pki::{Identity, MASTERS};
+use raftsman_api::config::Role;
 use raftsman_proto::v1::membership_server::Membership;
 use raftsman_proto::v1::{
     ChangeRequest, ChangeResponse, DescribeRequest, DescribeResponse, EncryptionRequest, EncryptionResponse,
     KeysRequest, KeysResponse,
 };
-use raftsman_store::border::Change;
+use raftsman_store::border::{Change, Store};
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
@@ -72,6 +73,8 @@ impl MembershipService {
     fn member<T>(&self, request: &Request<T>) -> Result<String, Status> {
         let identity = Identity::of(request)?;
         identity.require(MASTERS)?;
+        // The name may belong to a successor by now.
+        identity.require_current(&Store::view(&*self.0.store), Role::Master)?;
         let name = identity.host().to_owned();
         if self.0.store.members().borrow().all.iter().any(|member| member.name == name) {
             return Ok(name);
