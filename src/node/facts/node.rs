@@ -177,13 +177,21 @@ pub fn node_object(
     }
 }
 
+/// Masters drop most labels in Kubernetes' own domains from a node's report, and sending it again would not change that.
+fn is_reserved_label(key: &str) -> bool {
+    let Some((prefix, _)) = key.split_once('/') else { return false };
+    let is_within = |domain: &str| prefix.strip_suffix(domain).is_some_and(|sub| sub.is_empty() || sub.ends_with('.'));
+    is_within("kubernetes.io") || is_within("k8s.io")
+}
+
 /// Whether the masters hold the node as it was reported: someone else may have judged it meanwhile.
 pub fn says(held: &Node, reported: &Node) -> bool {
     let (Some(old), Some(new)) = (&held.status, &reported.status) else {
         return false;
     };
-    let held_label =
-        |(key, value): (&String, &String)| held.metadata.labels.as_ref().and_then(|all| all.get(key)) == Some(value);
+    let held_label = |(key, value): (&String, &String)| {
+        is_reserved_label(key) || held.metadata.labels.as_ref().and_then(|all| all.get(key)) == Some(value)
+    };
     let held_annotation = |(key, value): (&String, &String)| {
         let held = held.metadata.annotations.as_ref().and_then(|all| all.get(key));
         held.map_or("", String::as_str) == value
@@ -227,6 +235,18 @@ mod tests {
         assert_eq!(of(&kept), ["2500m", "8388608Ki", "104857600Ki", "110"]);
         assert_eq!(of(&KubeletConfig { max_pods: Some(250), ..KubeletConfig::usual() })[3], "250");
         assert_eq!(of(&KubeletConfig { kube_reserved: text("9"), ..kept })[0], "0");
+    }
+
+    #[test]
+    fn a_label_that_the_masters_drop_is_not_waited_for() {
+        let held = Node { status: Some(Default::default()), ..Node::default() };
+        let settled = |key: &str| {
+            let mut reported = held.clone();
+            reported.metadata.labels = Some([(key.to_owned(), "x".to_owned())].into());
+            says(&held, &reported)
+        };
+        assert!(settled("node-role.kubernetes.io/control-plane") && settled("k8s.io/x"));
+        assert!(!settled("disk") && !settled("notkubernetes.io/x"));
     }
 
     #[test]
