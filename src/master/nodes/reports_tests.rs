@@ -89,6 +89,7 @@ async fn a_mirror_pod_references_no_api_object() {
     for source in [
         json!({ "name": "v", "secret": { "secretName": "s" } }),
         json!({ "name": "v", "configMap": { "name": "s" } }),
+        json!({ "name": "v", "csi": { "driver": "d.example", "nodePublishSecretRef": { "name": "s" } } }),
         json!({ "name": "v", "persistentVolumeClaim": { "claimName": "s" } }),
         json!({ "name": "v", "projected": { "sources": [{ "serviceAccountToken": { "path": "t" } }] } }),
     ] {
@@ -97,6 +98,19 @@ async fn a_mirror_pod_references_no_api_object() {
     }
     assert_eq!(mirror(mirror_pod("spec.imagePullSecrets", json!([{ "name": "s" }]))).await, "");
     assert!(!stored(&reports, "pods", "default", "m").unwrap().has("spec.imagePullSecrets"));
+}
+
+#[tokio::test]
+async fn a_mirror_pod_may_use_what_every_node_is_sent() {
+    let reports = registered().await;
+    let bundle = json!({ "clusterTrustBundle": { "name": "roots", "path": "ca.pem" } });
+    let volumes = json!([
+        { "name": "a", "csi": { "driver": "d.example" } },
+        { "name": "b", "projected": { "sources": [bundle] } },
+    ]);
+    let (namespace, name) = ("default".to_owned(), "m".to_owned());
+    let json = mirror_pod("spec.volumes", volumes).to_string().into();
+    assert_eq!(reports.mirror(PodMirror { namespace, name, json, sequence: 1 }).await.error, "");
 }
 
 #[tokio::test]

@@ -12,9 +12,11 @@ use serde_json::Value;
 /// A status update must not touch these: labels select a pod for Services, and claim statuses give access to claims.
 const STATUS_KEEPS: [&str; 3] =
     ["metadata.labels", "status.resourceClaimStatuses", "status.extendedResourceClaimStatus"];
-/// Volume sources that need an API object.
-const API_VOLUMES: [&str; 7] =
-    ["secret", "configMap", "persistentVolumeClaim", "ephemeral", "csi", "glusterfs", "azureFile"];
+/// Volume sources that need a namespaced API object. Unlike upstream, inline `csi` volumes without a Secret and `clusterTrustBundle`
+/// projections are allowed: every node is sent all CSIDrivers and ClusterTrustBundles, so they grant nothing.
+const API_VOLUMES: [&str; 6] = ["secret", "configMap", "persistentVolumeClaim", "ephemeral", "glusterfs", "azureFile"];
+/// The only sources that a mirror pod may project.
+const MIRROR_PROJECTIONS: [&str; 2] = ["downwardAPI", "clusterTrustBundle"];
 
 pub(super) fn admit_pod(review: &Review<'_>, node: &str) -> Verdict {
     let own = |pod: Option<&Value>| {
@@ -93,7 +95,8 @@ fn api_reference(pod: &Value) -> Option<String> {
         return Some(resource.to_owned());
     }
     let projects_api_object = |source: &Value| {
-        source.as_object().into_iter().flatten().any(|(kind, value)| kind != "downwardAPI" && !value.is_null())
+        let mut kinds = source.as_object().into_iter().flatten();
+        kinds.any(|(kind, value)| !MIRROR_PROJECTIONS.contains(&kind.as_str()) && !value.is_null())
     };
     let volume = pod.list("spec.volumes").iter().find(|volume| {
         API_VOLUMES.iter().any(|source| volume.has(source))
