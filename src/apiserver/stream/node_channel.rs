@@ -31,7 +31,7 @@ pub(crate) struct NodeChannel(Arc<Shared>);
 struct Shared {
     endpoint: Endpoint,
     /// When the last check ended, and its result.
-    checked: Mutex<Option<(Instant, Result<Channel, String>)>>,
+    checked: Mutex<Option<(Instant, Result<Channel, Status>)>>,
 }
 
 impl NodeChannel {
@@ -42,7 +42,7 @@ impl NodeChannel {
 }
 
 impl Shared {
-    async fn connection(&self) -> Result<Channel, String> {
+    async fn connection(&self) -> Result<Channel, Status> {
         let requested = Instant::now();
         let mut checked = self.checked.lock().await;
         let alive = match &*checked {
@@ -57,7 +57,7 @@ impl Shared {
             None => {
                 // Should this request be cancelled while it connects, the next one must not probe again.
                 *checked = None;
-                self.endpoint.connect().await.map_err(|error| root_cause(&error))
+                self.endpoint.connect().await.map_err(unavailable)
             }
         };
         *checked = Some((Instant::now(), result.clone()));
@@ -70,6 +70,13 @@ async fn responds(channel: Channel) -> bool {
         return false;
     };
     matches!(timeout(PROBE_TIMEOUT, channel.oneshot(probe)).await, Ok(Ok(_)))
+}
+
+/// Keeps the error as the source, by which callers recognize a failed TLS handshake.
+fn unavailable(error: tonic::transport::Error) -> Status {
+    let mut status = Status::unavailable(root_cause(&error));
+    status.set_source(Arc::new(error));
+    status
 }
 
 /// "Connection refused" rather than the "transport error" that wraps it.
@@ -89,7 +96,7 @@ impl Service<Request<Body>> for NodeChannel {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let shared = self.0.clone();
         async move {
-            let channel = shared.connection().await.map_err(Status::unavailable)?;
+            let channel = shared.connection().await?;
             Ok::<_, BoxError>(channel.oneshot(request).await?)
         }
         .boxed()
@@ -144,6 +151,7 @@ mod tests {
         let request = async || clients.agent(address).unwrap().metrics(MetricsRequest {}).await.unwrap_err();
         let down = request().await;
         assert!(down.code() == Code::Unavailable && down.message().contains("refused"), "{down}");
+        assert!(down.source().is_some());
 
         let (boot, connections) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         tokio::spawn(node(socket.listen(8).unwrap(), boot.clone(), connections.clone()));
