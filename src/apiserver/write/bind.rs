@@ -1,11 +1,13 @@
 //! Giving a pod its node.
 
+use super::decode::stored;
 use super::known::Known;
 use super::plan::{Change, Plan};
 use super::update::check;
 use super::{Api, Caller, Preconditions, Target, WriteOptions, placement};
 use crate::admission::{Asking, Operation};
 use raftsman_api::kind::Subresource;
+use raftsman_api::metadata;
 use raftsman_api::status::Status;
 use raftsman_api::value::At;
 use raftsman_state::{Compare, Object};
@@ -108,6 +110,7 @@ impl Api {
             let mut body = binding.to_json(namespace, name);
             self.mutate(known, asking, Operation::Create, &part, &mut body, None)?;
             let admitted = Binding::from_json(&body)?;
+            check_metadata(&pods, &current, &admitted)?;
             let draft = placement::draft(&current, &admitted, &known.moment.now)?;
             let effects = self.validate(known, asking, Operation::Create, &part, &mut body, None)?;
             let mut compares = vec![Compare::Revision(draft.key.clone(), current.revision)];
@@ -119,10 +122,25 @@ impl Api {
     }
 }
 
+/// A binding's labels and annotations become the pod's, so they must pass what an update of the pod would.
+fn check_metadata(pods: &Target, current: &Object, binding: &Binding) -> Result<(), Status> {
+    let mut causes = metadata::labels(&Value::Object(binding.labels.clone()), "metadata.labels");
+    if !binding.annotations.is_empty() {
+        let old = stored(current)?;
+        let mut new = old.clone();
+        for (key, value) in &binding.annotations {
+            new["metadata"]["annotations"][key.as_str()] = value.clone();
+        }
+        causes.extend(metadata::annotations(new.at("metadata.annotations"), "metadata.annotations"));
+        causes.extend(pods.kind.validate_update(&new, &old, None));
+    }
+    if causes.is_empty() { Ok(()) } else { Err(Status::invalid("", "Binding", &pods.name, causes)) }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::super::fixture::{pod, target, value};
+    use super::super::fixture::{fixture, pod, target, value};
     use super::*;
     use crate::admission::{Admission, Review};
     use crate::config::ApiConfig;
@@ -163,6 +181,23 @@ mod tests {
         for (labels, right) in [(json!({ "a": "7" }), true), (json!({ "a": 7 }), false)] {
             let binding = json!({ "metadata": { "name": "p", "labels": labels }, "target": { "name": "n1" } });
             assert_eq!(Binding::from_json(&binding).is_ok(), right);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_binding_sets_no_annotation_that_an_update_could_not() {
+        let (f, options) = (fixture().await, WriteOptions::default());
+        f.create("pods", pod("p")).await.unwrap();
+        for (key, refusal) in [
+            ("container.apparmor.security.beta.kubernetes.io/c", Some(422)),
+            ("kubernetes.io/config.mirror", Some(422)),
+            ("bad key", Some(422)),
+            ("example.com/note", None),
+        ] {
+            let annotations = serde_json::Map::from_iter([(key.to_owned(), json!("unconfined"))]);
+            let binding = Binding { annotations, ..Binding::to("n1") };
+            let bound = f.api.bind(&f.caller, "default", "p", &binding, &options).await;
+            assert_eq!(bound.err().map(|status| status.code), refusal, "{key}");
         }
     }
 }
