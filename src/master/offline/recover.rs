@@ -31,8 +31,12 @@ impl Recovery {
     /// Does it.
     ///
     /// # Errors
-    /// The disk fails; then it is done again.
+    /// A master that would be given up still responds. The disk fails; then it is done again.
     pub async fn carry_out(self) -> Result<RecoverPlan, MasterError> {
+        if let Err(error) = require_others_stopped(self.0.planned()) {
+            self.close().await?;
+            return Err(error);
+        }
         self.0.carry_out().await.map_err(store)
     }
 
@@ -43,6 +47,17 @@ impl Recovery {
     pub async fn close(self) -> Result<(), MasterError> {
         self.0.close().await.map_err(store)
     }
+}
+
+/// Masters that still run could regain a quorum and form a second cluster.
+fn require_others_stopped(plan: &RecoverPlan) -> Result<(), MasterError> {
+    if plan.answering.is_empty() {
+        return Ok(());
+    }
+    let running = plan.answering.join(", ");
+    Err(MasterError::Server(format!(
+        "nothing was changed: stop the masters that still run ({running}), then recover again"
+    )))
 }
 
 fn describe(plan: &RecoverPlan) -> String {
@@ -105,5 +120,12 @@ mod tests {
         let given_up = vec![(2, "m2".to_owned(), "10.0.0.2:6444".to_owned())];
         let text = describe(&RecoverPlan { given_up, ..plan });
         assert!(text.contains("m2 (member 2, 10.0.0.2:6444)") && text.contains(off), "{text}");
+    }
+
+    #[test]
+    fn recovery_is_refused_while_another_master_runs() {
+        assert!(require_others_stopped(&RecoverPlan::default()).is_ok());
+        let plan = RecoverPlan { answering: vec!["m2".to_owned()], ..RecoverPlan::default() };
+        assert!(require_others_stopped(&plan).is_err_and(|error| error.to_string().contains("m2")));
     }
 }
