@@ -156,6 +156,8 @@ pub(crate) struct Inputs<'a> {
     pub devices: &'a [HostDevice],
     /// What stays writable of a read-only root.
     pub image_volumes: &'a [ImageVolume],
+    /// Paths of this host that are masked beside the fixed ones.
+    pub masked: &'a [String],
     /// The AppArmor profile that it runs under.
     pub app_armor: Option<&'a str>,
 }
@@ -303,7 +305,8 @@ pub(crate) fn plan(inputs: &Inputs<'_>) -> Result<Value, RuntimeError> {
             })
             .collect();
     } else if !(security.unmasked_proc && pod.own_users) {
-        spec["linux"]["maskedPaths"] = json!(MASKED);
+        let masked: Vec<&str> = MASKED.iter().copied().chain(inputs.masked.iter().map(String::as_str)).collect();
+        spec["linux"]["maskedPaths"] = json!(masked);
         spec["linux"]["readonlyPaths"] = json!(READ_ONLY);
     }
     Ok(spec)

@@ -39,6 +39,7 @@ fn planned_on(
         v1: &["/sys/fs/cgroup/cpu,cpuacct".into(), "/sys/fs/cgroup/memory".into()],
         devices: &devices,
         image_volumes: &[],
+        masked: &["/sys/devices/system/cpu/cpu0/thermal_throttle".to_owned()],
         app_armor: None,
     })
 }
@@ -60,7 +61,7 @@ fn every_plan_is_a_specification() {
     assert!(process.capabilities().is_none());
     assert!(process.no_new_privileges().is_none());
     assert!(process.rlimits().is_none());
-    assert_eq!(spec.linux().as_ref().unwrap().masked_paths().as_ref().unwrap().len(), MASKED.len());
+    assert_eq!(spec.linux().as_ref().unwrap().masked_paths().as_ref().unwrap().len(), MASKED.len() + 1);
 }
 
 #[test]

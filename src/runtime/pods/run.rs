@@ -141,6 +141,7 @@ fn describe(
         v1: &inner.hierarchies.v1_mounts(),
         devices: &devices,
         image_volumes: &image_volumes,
+        masked: &thermal_throttle_paths(),
         app_armor: app_armor.as_deref(),
     })?;
     let staged = if pod.own_users { staging::restage(&mut config, &paths.directory) } else { Vec::new() };
@@ -275,4 +276,11 @@ async fn forget(inner: &Arc<Inner>, uid: &str, found: &Found) -> Result<(), Runt
         Ok(())
     })
     .await
+}
+
+/// The per-CPU throttling counters that this host has. They are a side channel between containers, so the kubelet masks them.
+fn thermal_throttle_paths() -> Vec<String> {
+    let entries = std::fs::read_dir("/sys/devices/system/cpu").into_iter().flatten().flatten();
+    let paths = entries.map(|entry| entry.path().join("thermal_throttle"));
+    paths.filter(|path| path.exists()).map(|path| path.display().to_string()).collect()
 }
