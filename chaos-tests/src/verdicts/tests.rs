@@ -462,9 +462,9 @@ fn an_identity_must_be_given_away_by_a_node_that_is_away_for_long() {
     };
     assert_eq!(run(48, None), Vec::<String>::new());
     assert_eq!(run(66, None), ["no identity stays on a node that is away"]);
-    let never = ["no two pods of one name run at once", "no identity stays on a node that is away"];
+    let never = ["no identity stays on a node that is away", "no two pods of one name run at once"];
     assert_eq!(run(80, None), never);
-    assert_eq!(run(38, None), never[..1], "two at once");
+    assert_eq!(run(38, None), never[1..], "two at once");
     // Whoever leads from then on waits anew.
     let hit = Span { leader: false, ..fault("kill", "m2", 30.0, 34.0) };
     assert_eq!(run(66, Some(hit)), Vec::<String>::new());
