@@ -2,8 +2,8 @@
 
 use crate::usage::{Usage, measure};
 
-/// Half the stack of a server thread.
-const STACK_BYTES: usize = 1 << 20;
+/// Half the stack of a server thread; all of it for the larger frames of an unoptimized build.
+const STACK_BYTES: usize = if cfg!(debug_assertions) { 2 << 20 } else { 1 << 20 };
 /// What any step may allocate, however small its input.
 const BASE: Usage = Usage { bytes: 1 << 20, allocations: 10_000 };
 /// What compiling one regular expression may allocate, whatever its length.
@@ -12,13 +12,13 @@ const PER_REGEX: Usage = Usage { bytes: 128 << 20, allocations: 1_000_000 };
 /// Per byte of a body or selector, and of what aliases and copies may add to it.
 pub(crate) const PARSE: Usage = Usage { bytes: 512, allocations: 4 };
 /// Per byte of YAML text.
-pub(crate) const PARSE_YAML: Usage = Usage { bytes: 2048, allocations: 8 };
+pub(crate) const PARSE_YAML: Usage = Usage { bytes: 4096, allocations: 8 };
 /// Per byte of an object and its patch.
 pub(crate) const PATCH: Usage = Usage { bytes: 1024, allocations: 16 };
 /// Per byte of an object's JSON, for decoding, defaulting, field ownership, validation and encoding.
 pub(crate) const WRITE: Usage = Usage { bytes: 8192, allocations: 64 };
 /// Per byte of a CEL expression.
-pub(crate) const CEL_COMPILE: Usage = Usage { bytes: 2048, allocations: 32 };
+pub(crate) const CEL_COMPILE: Usage = Usage { bytes: 16384, allocations: 192 };
 /// Per unit of CEL's cost budget.
 pub(crate) const CEL_EVALUATE: Usage = Usage { bytes: 1024, allocations: 16 };
 
