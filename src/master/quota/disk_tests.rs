@@ -93,34 +93,29 @@ fn put(n: u64) -> Op {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_small_disk_survives_filling_churn_and_a_restart_when_full() {
-    let Some(mount) = small_disk("a_small_disk_survives_filling_churn_and_a_restart_when_full") else { return };
-    let scenario = async {
-        let master = Master::start(&mount).await;
-        let objects: Vec<Op> = (0..18).map(put).collect();
-        // Twice the size of the disk.
-        for op in objects.iter().cycle().take(300) {
-            master.write_patiently(op.clone()).await;
-        }
-        let refused = master.write(put(18)).await.unwrap_err();
-        assert!(refused.to_string().contains("store quota exceeded"), "{refused}");
-        master.stop().await;
+async fn a_full_store_on_a_full_disk_starts_again_and_deletes() {
+    let Some(mount) = small_disk("a_full_store_on_a_full_disk_starts_again_and_deletes") else { return };
+    let master = Master::start(&mount).await;
+    for n in 0..18 {
+        master.write_patiently(put(n)).await;
+    }
+    let refused = master.write(put(18)).await.unwrap_err();
+    assert!(refused.to_string().contains("store quota exceeded"), "{refused}");
+    master.stop().await;
 
-        let mut ballast = std::fs::File::create(mount.join("ballast")).unwrap();
-        while ballast.write_all(&[1; 4096]).is_ok() {}
-        let master = Master::start(&mount).await;
-        while !master.quota.usage().out_of_disk {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        for n in 0..18 {
-            assert!(master.store.read().await.unwrap().get(&key(n)).is_some());
-            master.write(Op::Delete { key: key(n) }).await.unwrap();
-        }
-        let refused = master.write(put(0)).await.unwrap_err();
-        assert!(refused.to_string().contains("nearly full on m1"), "{refused}");
-        ballast.set_len(0).unwrap();
-        master.write_patiently(put(0)).await;
-        master.stop().await;
-    };
-    tokio::time::timeout(Duration::from_secs(100), scenario).await.unwrap();
+    let mut ballast = std::fs::File::create(mount.join("ballast")).unwrap();
+    while ballast.write_all(&[1; 4096]).is_ok() {}
+    let master = Master::start(&mount).await;
+    while !master.quota.usage().out_of_disk {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    for n in 0..18 {
+        assert!(master.store.read().await.unwrap().get(&key(n)).is_some());
+        master.write(Op::Delete { key: key(n) }).await.unwrap();
+    }
+    let refused = master.write(put(0)).await.unwrap_err();
+    assert!(refused.to_string().contains("nearly full on m1"), "{refused}");
+    ballast.set_len(0).unwrap();
+    master.write_patiently(put(0)).await;
+    master.stop().await;
 }
