@@ -133,7 +133,8 @@ async fn a_node_writes_only_what_is_its_own() {
         ("DELETE", "/api/v1/nodes/n1", Value::Null, 403),
         ("PATCH", "pods/own/status", with("status.phase", json!("Running")), 200),
         ("PATCH", "pods/own/status", with("metadata.labels.app", json!("x")), 403),
-        ("PATCH", "pods/own/status", with("metadata.annotations", json!({ "kubernetes.io/config.mirror": "x" })), 403),
+        // Validation refuses it for every user, before validating admission runs.
+        ("PATCH", "pods/own/status", with("metadata.annotations", json!({ "kubernetes.io/config.mirror": "x" })), 422),
         ("PATCH", "pods/other/status", with("status.phase", json!("Running")), 403),
         ("DELETE", "pods/other", Value::Null, 403),
         ("POST", "pods", plain_pod, 403),
