@@ -257,9 +257,9 @@ mod tests {
         let txn = |op| Txn { ops: vec![op], ..Txn::default() };
         // Its revision stands outside of it: whoever looks for it panics.
         let body = Body { json: "{}".into(), at: Some(99) };
-        store.propose(txn(Op::Put { key: key("odd"), meta: Arc::default(), body })).await.unwrap();
         for _ in 0..UNDER_WAY {
-            assert!(together.propose(&store, txn(Op::Delete { key: key("odd") })).await.is_err());
+            let odd = Op::Put { key: key("odd"), meta: Arc::default(), body: body.clone() };
+            assert!(together.propose(&store, txn(odd)).await.is_err());
         }
         let written = tokio::time::timeout(Duration::from_secs(1), together.propose(&store, put("a", vec![]))).await;
         assert!(matches!(written, Ok(Ok(Outcome::Committed(_)))));
