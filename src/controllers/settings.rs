@@ -173,6 +173,7 @@ mod tests {
             "customresourcedefinition-controller",
             "first-objects-controller",
             "ingress-class-controller",
+            "orphaned-pod-controller",
             "serviceaccount-token-controller",
             "validatingadmissionpolicy-status-controller",
         ];
