@@ -182,8 +182,8 @@ mod tests {
         let (pki, world) = (TestPki::new(), Arc::<RwLock<World>>::default());
         let address = serving_with(&pki, Arc::clone(&world)).await.to_string();
         for (organization, table, key, record) in [
-            (MASTERS, raftsman_pki::MEMBER_RECORDS, "2", r#"{"name": "host", "wants": "gone"}"#),
-            (NODES, raftsman_pki::REVOCATIONS, "node.host", r#"{"issuedUntil": 1700000000000}"#),
+            (MASTERS, raftsman_pki::MEMBER_RECORDS, "2", r#"{"name": "n1", "wants": "gone"}"#),
+            (NODES, raftsman_pki::REVOCATIONS, "node.n1", r#"{"issuedUntil": 1700000000000}"#),
         ] {
             let channel = reach(&identity(&pki, organization).channel(&address).unwrap()).await.unwrap();
             let mut client = LayersClient::new(channel);
