@@ -85,10 +85,10 @@ fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
     std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
-/// Whether `up` creates an entry of this name in a cluster's directory.
+/// Whether `up` creates or reads an entry of this name in a cluster's directory.
 fn is_cluster_entry(entry: &Path) -> bool {
     let name = entry.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    [PLAN, "admin.kubeconfig", "pki", "images"].contains(&name) || is_host(name)
+    [PLAN, "admin.kubeconfig", "pki", "images"].contains(&name) || is_host(name.strip_suffix(".env").unwrap_or(name))
 }
 
 /// Whether a directory is a local cluster's: it has a readable plan. At the default location, the remains of an interrupted
