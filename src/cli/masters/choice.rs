@@ -63,7 +63,7 @@ impl ClusterChoice {
     /// # Errors
     /// There is no such cluster, or its kubeconfig cannot be used.
     pub async fn open(&self) -> anyhow::Result<Cluster> {
-        Ok(Cluster::open(&self.target()?).await?)
+        Cluster::open(&self.target()?).await
     }
 }
 
