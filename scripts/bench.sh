@@ -13,8 +13,8 @@
 #   scripts/bench.sh etcd --goals                            the same, and which of the goals are met
 #   scripts/bench.sh etcd failover|quiet|recovery [FLAGS]    the same for the others
 #
-# PROFILE=dist builds for published figures, with the RocksDB that the everyday build has compiled, if there is one; the default
-# is the program as up.sh installs it. Nothing is left: no process, and no file but the build, images and etcd's unpacked package.
+# PROFILE=dist builds for published figures; the default is the binary as up.sh installs it.
+# Nothing is left: no process, and no file but the build, images and etcd's unpacked package.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
@@ -58,11 +58,8 @@ if [ "$what" = pods ] || [ "$what" = policies ]; then
   flags=(--image "$images/pause.tar")
 fi
 
-if [ "$profile" != dev ]; then
-  # The newest: there is one for each set of features that was ever built. Optimized like any dependency, so it serves.
-  rocksdb=$(find "$CARGO_TARGET_DIR"/debug/build -path '*/librocksdb-sys-*/out/librocksdb.a' -printf '%T@ %h\n' 2>/dev/null | sort -n | tail -n 1 | cut -d' ' -f2-)
-  [ -z "$rocksdb" ] || export ROCKSDB_LIB_DIR=$rocksdb ROCKSDB_STATIC=1
-fi
+. scripts/rocksdb.sh
+use_rocksdb
 # As a member of the whole workspace, so that features and with them RocksDB's build are everybody's.
 cargo --config scripts/optimized.toml build --quiet --locked --workspace --bin raftsman --profile "$profile"
 directory=$profile

@@ -22,8 +22,10 @@ case "${1:-}" in
 esac
 . scripts/packages.sh
 . scripts/rust.sh
+. scripts/rocksdb.sh
 install_packages "${build_packages[@]}"
 install_rust
+use_rocksdb
 # Built as up.sh builds it, so that nothing is compiled twice.
 cargo build --locked --workspace
 if [ "$1" = --sim ]; then

@@ -39,16 +39,16 @@ done
 
 # glibc, with the two ways to look up a host's name that it has built in, and the C++ library, libelf and zlib with it.
 build() {
-  local target rocksdb archives
+  local target archives
   # shellcheck source=rust.sh
   . "$here/rust.sh"
   if [ "$(id -u)" = 0 ]; then install_packages "${build_packages[@]}"; fi
   install_rust || fail "Rust $minimum_rust or later is needed: install it as https://rustup.rs says"
   export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
   target=$(rustc -vV | sed -n 's/^host: //p')
-  # Optimized in every profile alike, so the one of the everyday build serves.
-  rocksdb=$(find "$CARGO_TARGET_DIR"/debug/build -path '*/librocksdb-sys-*/out/librocksdb.a' -printf '%T@ %h\n' 2>/dev/null | sort -n | tail -n 1 | cut -d' ' -f2-)
-  [ -z "$rocksdb" ] || export ROCKSDB_LIB_DIR=$rocksdb ROCKSDB_STATIC=1
+  # shellcheck source=rocksdb.sh
+  . "$here/rocksdb.sh"
+  use_rocksdb || fail "RocksDB could not be built, see above"
   # RocksDB asks for the C++ library as a shared one: the linker is to find the static one first.
   archives=$CARGO_TARGET_DIR/$target/archives
   mkdir -p "$archives"

@@ -45,6 +45,7 @@ gone() {
 step packages
 . scripts/packages.sh
 . scripts/rust.sh
+. scripts/rocksdb.sh
 install_packages "${build_packages[@]}" "${test_packages[@]}" "${chaos_packages[@]}"
 install_rust clippy rustfmt || fail "Rust $minimum_rust or later is needed: install it as https://rustup.rs says"
 install_kubectl || fail "the end-to-end tests are driven by kubectl"
@@ -111,6 +112,7 @@ images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
 [ "$what" = unit ] || aside images scripts/images.sh "$images"
 
 step build
+use_rocksdb || fail "RocksDB could not be built, see above"
 cargo build --locked --workspace --all-targets
 
 export RAFTSMAN=$CARGO_TARGET_DIR/debug/raftsman

@@ -63,6 +63,8 @@ export RAFTSMAN_IMAGES=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
 . "$repo/scripts/packages.sh"
 # shellcheck source=rust.sh
 . "$repo/scripts/rust.sh"
+# shellcheck source=rocksdb.sh
+. "$repo/scripts/rocksdb.sh"
 packages=("${build_packages[@]}" "${run_packages[@]}")
 command -v apt-get >/dev/null || fail "this is neither Debian nor Ubuntu (no apt-get): install ${packages[*]} and Rust $minimum_rust yourself, then: cargo build && raftsman up"
 grep -qw overlay /proc/filesystems || modprobe overlay 2>/dev/null || fail "this kernel has no overlayfs: modprobe overlay, or use a kernel with it"
@@ -81,7 +83,7 @@ install_rust || fail "Rust $minimum_rust or later is needed: install it as https
 
 step "building (the first time takes a while: RocksDB is among it)"
 # The program alone, but with the features that the whole workspace asks of its dependencies: others would build RocksDB again.
-(cd "$repo" && cargo --config scripts/optimized.toml build --locked --workspace --bin raftsman) || fail "the build failed, see above"
+(cd "$repo" && use_rocksdb && cargo --config scripts/optimized.toml build --locked --workspace --bin raftsman) || fail "the build failed, see above"
 # A running program cannot be overwritten, but it can be replaced.
 install -m 0755 "$CARGO_TARGET_DIR/debug/raftsman" /usr/local/bin/.raftsman.new
 mv -f /usr/local/bin/.raftsman.new /usr/local/bin/raftsman
