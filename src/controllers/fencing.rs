@@ -60,11 +60,8 @@ pub fn may_give_away(pod: &Pod, node: Option<&Node>, now: &Now, promise: Option<
     if crate::pods::node_name(pod).is_none() {
         return Verdict::Now;
     }
-    if let Some(node) = node.filter(|node| !is_ready(node)) {
-        let taints = node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default();
-        if taints.iter().any(|taint| taint.key == OUT_OF_SERVICE) {
-            return Verdict::Now;
-        }
+    if node.is_some_and(is_declared_off) {
+        return Verdict::Now;
     }
     match (promise, node) {
         // A node that lives goes on giving signs: its own word comes first.
@@ -117,6 +114,12 @@ pub(crate) fn mobility(pod: &Pod, view: &View) -> Mobility {
         objects::get::<PersistentVolume>(view, &volume).map(|(_, volume)| Mobility::of_volume(&volume))
     };
     Mobility::of_pod(pod, of_claim)
+}
+
+/// Whether the node is not ready and an administrator has asserted that its machine is off.
+pub(crate) fn is_declared_off(node: &Node) -> bool {
+    let taints = node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default();
+    !is_ready(node) && taints.iter().any(|taint| taint.key == OUT_OF_SERVICE)
 }
 
 pub(crate) fn is_ready(node: &Node) -> bool {

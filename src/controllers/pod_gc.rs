@@ -90,7 +90,9 @@ impl Controller for PodGc {
         }
         // Read after the view: a word that the node was given in between has changed the pod's revision.
         let seen = pods::node_name(&pod).and_then(|node| self.heartbeats.last_seen(node));
-        let bygone = seen.is_none() && pods::node_name(&pod).is_some_and(|node| is_bygone(view, node));
+        // The out-of-service taint holds whether or not the node was heard of since a restore.
+        let declared_off = node.as_deref().is_some_and(fencing::is_declared_off);
+        let bygone = !declared_off && seen.is_none() && pods::node_name(&pod).is_some_and(|node| is_bygone(view, node));
         let mobility = fencing::mobility(&pod, view);
         let movable = lost || mobility == Mobility::Movable;
         if bygone && !lost && (!movable || fencing_is_up_to_its_node(&pod, node.as_deref(), self.fencing_deadline)) {
@@ -352,6 +354,29 @@ mod tests {
         cluster.settle(&[&controller]);
         // The third is silent, but was heard of after the restore; and nobody knows whether the set's pod has ended.
         assert_eq!(cluster.names(&PODS), ["on-n1", "on-n3", "set-0"]);
+    }
+
+    #[test]
+    fn the_out_of_service_taint_releases_pods_of_a_node_that_is_silent_since_a_restore() {
+        let mut cluster = Cluster::default();
+        cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}, "spec": {}}));
+        cluster.put(json!({
+            "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+            "metadata": {"name": "n1", "namespace": "kube-node-lease"},
+        }));
+        let ops = vec![raftsman_state::Op::BeginEpoch { revision: cluster.state.revision() + 1000, epoch: 7 }];
+        cluster.state.apply(1, &raftsman_state::Txn { ops, ..raftsman_state::Txn::default() });
+        let mut with_claim = pod("db", Some("n1"), true, "Running");
+        with_claim["spec"]["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
+        cluster.put(with_claim);
+        cluster.pass(100);
+        cluster.settle(&[&controller(0)]);
+        assert_eq!(cluster.names(&PODS), ["db"]);
+        cluster.edit(&Key::new(&NODES, "", "n1"), |node| {
+            node["spec"]["taints"] = json!([{"key": fencing::OUT_OF_SERVICE, "effect": "NoExecute"}]);
+        });
+        cluster.settle(&[&controller(0)]);
+        assert!(cluster.names(&PODS).is_empty());
     }
 
     #[test]
