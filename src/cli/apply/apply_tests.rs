@@ -138,8 +138,11 @@ async fn what_somebody_else_has_changed_is_not_undone_where_that_is_refused() {
 
 #[tokio::test]
 async fn force_loses_no_object_to_a_manifest_that_cannot_be_created() {
-    // Rejected by the trial, or only by the real request.
-    for (trial, verbs) in [(422, &["PATCH", "POST"][..]), (409, &["PATCH", "POST", "DELETE", "POST", "POST"])] {
+    // Invalid, forbidden or undecided in the trial, or rejected only by the real request.
+    let untouched = &["PATCH", "POST"][..];
+    for (trial, verbs) in
+        [(422, untouched), (403, untouched), (500, untouched), (409, &["PATCH", "POST", "DELETE", "POST", "POST"])]
+    {
         let fake = Fake::new();
         let gone = AtomicBool::new(false);
         let server = fake

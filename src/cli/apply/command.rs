@@ -233,6 +233,11 @@ async fn apply(
     }
 }
 
+/// Whether a create failed only because the previous object still holds the name or the quota.
+fn is_cured_by_deletion(error: &Failure) -> bool {
+    error.code() == Some(409) || (error.code() == Some(403) && error.message().contains("exceeded quota"))
+}
+
 fn parameters(options: &ApplyOptions) -> Vec<(&'static str, Option<String>)> {
     vec![
         ("fieldManager", Some(options.field_manager.clone())),
@@ -314,8 +319,8 @@ impl Change<'_> {
         self.cluster.write(Method::POST, &path, "application/json", object).await
     }
 
-    /// Deletes the object and creates it again, after the server has rejected the update with `rejection`. A manifest that is
-    /// invalid in itself deletes nothing, and if creation fails all the same, the previous object is put back.
+    /// Deletes the object and creates it again, after the server has rejected the update with `rejection`. Nothing is deleted
+    /// unless a dry run shows that the manifest can be created, and if creation fails all the same, the previous object is put back.
     async fn anew(&self, rejection: anyhow::Error) -> anyhow::Result<Value> {
         let Self { cluster, options, path, .. } = *self;
         let previous = match cluster.read(path).await {
@@ -325,7 +330,7 @@ impl Change<'_> {
         // The server validates first, so a valid manifest fails this trial with AlreadyExists.
         let trial = [("fieldValidation", options.validate.parameter()), ("dryRun", DryRun::Server.parameter())];
         if let Err(error) = self.post(&with_note(self.now), &trial).await
-            && matches!(error.code(), Some(400 | 422))
+            && !is_cured_by_deletion(&error)
         {
             return Err(error).context("nothing was deleted");
         }
