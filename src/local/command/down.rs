@@ -91,6 +91,22 @@ fn is_cluster_entry(entry: &Path) -> bool {
     [PLAN, "admin.kubeconfig", "pki", "images"].contains(&name) || is_host(name.strip_suffix(".env").unwrap_or(name))
 }
 
+/// Refuses a directory for a new cluster if `down` would take its owner's `pki` or `images` for the cluster's and delete them.
+pub(super) fn check_unclaimed(dir: &Path) -> anyhow::Result<()> {
+    let (pki, images) = (dir.join("pki"), dir.join("images"));
+    let is_key = |entry: PathBuf| ["ca.crt", "ca.key", "sa.key"].iter().any(|name| entry.ends_with(name));
+    let is_store = ["layers", "refs"].iter().all(|name| images.join(name).is_dir());
+    let is_ours = [entries(&pki).all(is_key), is_store || entries(&images).next().is_none()];
+    // Of a link, `down` removes only the link.
+    match [pki, images].into_iter().zip(is_ours).find(|(path, is_ours)| !is_ours && !path.is_symlink()) {
+        Some((path, _)) => bail!(
+            "{} holds other files, which `raftsman down` would delete with the cluster; choose an empty directory with --dir",
+            path.display()
+        ),
+        None => Ok(()),
+    }
+}
+
 /// Whether a directory is a local cluster's: it has a readable plan. At the default location, the remains of an interrupted
 /// `up` or a broken plan count too. A real host's data directory, which may be there as well, does not.
 fn holds_cluster(dir: &Path, is_default: bool) -> bool {
@@ -171,6 +187,19 @@ mod tests {
         assert!(!holds_cluster(dir, true), "a real node's data");
         std::fs::write(dir.join(PLAN), "name: the file of `pki init`").unwrap();
         assert!(!holds_cluster(dir, false));
+    }
+
+    #[test]
+    fn no_cluster_is_created_over_other_keys_or_images() {
+        for (file, accepted) in
+            [("photos/a.png", true), ("pki/ca.key", true), ("images/logo.png", false), ("pki/ca/ca.key", false)]
+        {
+            let top = tempfile::tempdir().unwrap();
+            let path = top.path().join(file);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, "").unwrap();
+            assert_eq!(check_unclaimed(top.path()).is_ok(), accepted, "{file}");
+        }
     }
 
     #[test]

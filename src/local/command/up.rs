@@ -3,7 +3,7 @@
 use crate::command::heal::{self, Healed};
 use crate::command::progress::Progress;
 use crate::command::restore::Backup;
-use crate::command::{Chosen, Place, backend, image, join, members, preflight, restart, sample, status, wait};
+use crate::command::{Chosen, Place, backend, down, image, join, members, preflight, restart, sample, status, wait};
 use crate::net::{Links, Namespaces, Outward};
 use crate::plan::{LocalCluster, choose_ranges};
 use anyhow::{Context, bail};
@@ -76,6 +76,9 @@ pub async fn run(options: &UpOptions) -> anyhow::Result<ExitCode> {
     let mut progress = Progress::new();
     let patience = Duration::from_secs(options.timeout);
 
+    if !dir.join(members::PLAN).exists() {
+        down::check_unclaimed(dir)?;
+    }
     let _lock = members::lock(dir)?;
     let links = Links::here()?;
     progress.begin("plan");
