@@ -277,8 +277,8 @@ async fn nothing_is_made_in_a_namespace_that_is_being_deleted() {
     assert_eq!(host.creates.load(Ordering::SeqCst), 0);
 }
 
-/// Takes its time over each plan, and never comes to an end.
-struct Slow(Arc<tokio::sync::Semaphore>);
+/// Blocks in its planner until the channel's sender is dropped.
+struct Slow(Mutex<std::sync::mpsc::Receiver<()>>);
 
 impl Controller for Slow {
     fn name(&self) -> &'static str {
@@ -294,10 +294,7 @@ impl Controller for Slow {
     }
 
     fn plan(&self, _view: &View, _key: &WorkKey, _now: &Now) -> Plan {
-        let begun = std::time::Instant::now();
-        while self.0.available_permits() == 0 && begun.elapsed() < Duration::from_secs(20) {
-            std::thread::yield_now();
-        }
+        self.0.lock().unwrap().recv().unwrap_err();
         Plan::none()
     }
 }
@@ -305,12 +302,10 @@ impl Controller for Slow {
 #[tokio::test]
 async fn no_controller_waits_for_anothers_slow_planner() {
     let host = Host::new(with_set(2), 0);
-    let goes_on = Arc::new(tokio::sync::Semaphore::new(0));
-    let begun = std::time::Instant::now();
-    let (cancel, task) = host.runner(vec![Arc::new(Slow(goes_on.clone())), Arc::new(Replicas::replica_sets())]);
+    let (release, blocked) = std::sync::mpsc::channel();
+    let (cancel, task) = host.runner(vec![Arc::new(Slow(Mutex::new(blocked))), Arc::new(Replicas::replica_sets())]);
     host.until(|cluster| cluster.names(&PODS).len() == 2).await;
-    assert!(begun.elapsed() < Duration::from_secs(20), "the slow one still plans");
-    goes_on.add_permits(1);
+    drop(release);
     cancel.cancel();
     task.await.unwrap();
 }
