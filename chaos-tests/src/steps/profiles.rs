@@ -72,10 +72,12 @@ fn placed(c: &Cluster) -> Result<()> {
         pod(name, "sleep 1000").replace("\"spec\":{", &format!(r#""spec":{{"schedulerName":"{scheduler}","#))
     };
     let node = |name: &str| c.field(&format!("pod {name}"), ".spec.nodeName");
+    // Scores are whole percents: a tenth of a node's CPU breaks every tie, whatever else runs there.
+    let cpus: u32 = c.field(&format!("node {}", c.nodes()[0]), ".status.capacity.cpu")?.parse()?;
+    let requests = format!(r#""resources":{{"requests":{{"cpu":"{}m","memory":"8Mi"}}}},"command""#, cpus * 100);
     let mut nodes = Vec::new();
     for name in ["packed-1", "packed-2", "packed-3"] {
-        let small = r#""resources":{"requests":{"cpu":"10m","memory":"8Mi"}},"command""#;
-        c.apply(&with(name, "packed").replace("\"command\"", small))?;
+        c.apply(&with(name, "packed").replace("\"command\"", &requests))?;
         c.wait("a packed pod has a node", PATIENCE, || Ok(!node(name)?.is_empty()))?;
         nodes.push(node(name)?);
     }
