@@ -33,7 +33,7 @@ impl Verdict for RunsWithoutQuorum {
     }
 
     fn check(&self, record: &Record) -> Result<String, String> {
-        let (mut judged, mut disturbed) = (0, 0);
+        let (mut judged, mut disturbed, mut observed) = (0, 0, false);
         for outage in record.spans.iter().filter(|span| span.kind == "quorum-loss" && span.skipped.is_none()) {
             let Some(until) = outage.until else { continue };
             if nodes_disturbed(record, outage, until) {
@@ -43,10 +43,14 @@ impl Verdict for RunsWithoutQuorum {
             judged += 1;
             for (name, lines) in &record.diaries {
                 let was_running = lines.iter().any(|line| line.at <= outage.begun && outage.begun <= line.at + MAX_GAP);
+                observed |= was_running;
                 if let Some(at) = first_gap(lines, outage.begun, until).filter(|_| was_running) {
                     return Err(format!("{name} stopped at {:.1} s: {}", at.as_secs_f64(), outage.what));
                 }
             }
+        }
+        if judged > 0 && !observed {
+            return Err("no StatefulSet member was running when the quorum was lost: the run proves nothing".to_owned());
         }
         Ok(format!("{judged} outages; {disturbed} more overlapped a fault on a node"))
     }

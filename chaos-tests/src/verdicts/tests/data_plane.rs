@@ -1,6 +1,6 @@
 //! Volumes and pods outlive the control plane.
 
-use super::super::{markers::Markers, quorum::RunsWithoutQuorum};
+use super::super::{kept::Kept, markers::Markers, quorum::RunsWithoutQuorum};
 use super::*;
 
 pub(super) fn marker(released: bool, present: bool) -> Marker {
@@ -35,4 +35,22 @@ fn a_pod_that_freezes_without_quorum_breaks_the_run_unless_nodes_were_hit() {
     assert!(check(130, vec![]).unwrap_err().contains("member-0 stopped at 129.0 s"));
     assert!(check(130, vec![fault("kill", "m2", 110.0, 120.0)]).is_err());
     assert!(check(130, vec![fault("unplug", "n1", 110.0, 160.0)]).unwrap().starts_with("0 outages"));
+}
+
+#[test]
+fn an_outage_in_which_no_member_ran_proves_nothing() {
+    let diaries = [("member-0".to_owned(), vec![line(1.0, "a")])].into();
+    let spans = vec![fault("quorum-loss", "m1", 100.0, 150.0)];
+    assert!(RunsWithoutQuorum.check(&Record { diaries, spans, ..Record::default() }).is_err());
+}
+
+#[test]
+fn a_disk_fault_long_ago_does_not_excuse_a_lost_volume() {
+    let check = |at: f64| {
+        let lines = [(300.0, "x", 900), (320.0, "y", 1)].map(numbered).to_vec();
+        let (diaries, tied) = ([("owner-0".to_owned(), lines)].into(), ["owner-0".to_owned()].into());
+        Kept.check(&Record { diaries, tied, spans: vec![fault("power-cut", "n1", at, at + 5.0)], ..Record::default() })
+    };
+    assert!(check(300.0).is_ok());
+    assert!(check(10.0).unwrap_err().contains("had counted to 900"));
 }
