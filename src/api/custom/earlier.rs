@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 /// The items of a list as it was, by their keys.
 pub(super) struct Earlier<'a> {
-    keys: &'a [&'static str],
+    keys: &'a [String],
     items: HashMap<Vec<Option<&'a Value>>, &'a Value>,
 }
 
@@ -25,6 +25,6 @@ impl<'a> Earlier<'a> {
     }
 }
 
-fn key<'a>(fields: &[&str], item: &'a Value) -> Vec<Option<&'a Value>> {
-    fields.iter().map(|field| item.get(*field)).collect()
+fn key<'a>(fields: &[String], item: &'a Value) -> Vec<Option<&'a Value>> {
+    fields.iter().map(|field| item.get(field)).collect()
 }

@@ -333,7 +333,7 @@ fn keys_are_unique(schema: &Structural, items: &[Value], path: &str, found: &mut
     let mut seen = HashSet::new();
     for (at, item) in items.iter().enumerate() {
         let keys: serde_json::Map<String, Value> =
-            schema.keys.iter().filter_map(|key| Some(((*key).to_owned(), item.get(key)?.clone()))).collect();
+            schema.keys.iter().filter_map(|key| Some((key.clone(), item.get(key)?.clone()))).collect();
         let keys = Value::Object(keys);
         if !seen.insert(keys.to_string()) && found.len() < TOLD_MOST {
             found.push(Cause::duplicate(format!("{path}[{at}]"), keys));

@@ -213,7 +213,7 @@ impl cel::Schema for Structural {
     fn items(&self) -> Items<'_> {
         match self.list {
             ListKind::Set => Items::Set,
-            ListKind::Map(_) => Items::Map(&self.key_names),
+            ListKind::Map(_) => Items::Map(&self.keys),
             _ => Items::Atomic,
         }
     }

@@ -2,7 +2,6 @@
 
 use super::limits::Limits;
 use super::rules::Rule;
-use crate::kind::kept;
 use crate::schema::{Definitions, ListKind, Shape};
 use crate::value::At;
 use serde_json::Value;
@@ -77,11 +76,9 @@ pub struct Structural {
     /// Who owns what of a list.
     pub list: ListKind,
     /// The fields that tell a list's items from each other.
-    pub keys: Vec<&'static str>,
+    pub keys: Vec<String>,
     /// An object that is owned and replaced as one value.
     pub atomic: bool,
-    /// The same for expressions.
-    pub key_names: Vec<String>,
     /// What values must be like.
     pub limits: Limits,
     /// Rules stand here or below.
@@ -117,9 +114,8 @@ impl Structural {
         let within =
             |field: &str| json.get(field).filter(|inner| inner.is_object()).map(|inner| Box::new(Self::read(inner)));
         let flag = |field: &str| json.get(field).and_then(Value::as_bool).unwrap_or(false);
-        let keys: Vec<&'static str> =
-            json.list("x-kubernetes-list-map-keys").iter().filter_map(Value::as_str).map(kept).collect();
-        let key_names = keys.iter().map(|key| (*key).to_owned()).collect();
+        let keys =
+            json.list("x-kubernetes-list-map-keys").iter().filter_map(Value::as_str).map(str::to_owned).collect();
         let texts = json.list("x-kubernetes-validations").to_vec();
         let fields = json.map("properties").into_iter().flatten();
         let list = match json.text("x-kubernetes-list-type") {
@@ -144,7 +140,6 @@ impl Structural {
             keys,
             atomic: json.text("x-kubernetes-map-type") == "atomic",
             limits: Limits::read(json),
-            key_names,
             has_rules: false,
             texts,
             rules: OnceLock::new(),

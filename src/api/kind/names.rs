@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
+static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+
 /// The one copy of a name. It is never given back: kinds have few names, they are compared with every request, and a definition that
 /// comes again finds its own.
 pub fn kept(name: &str) -> &'static str {
-    static ALL: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
-    let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut all = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(known) = all.get(name) {
         return known;
     }
@@ -38,5 +39,14 @@ mod tests {
         let first = kept("crontabs");
         assert_eq!(first, "crontabs");
         assert!(std::ptr::eq(first, kept(&["cron", "tabs"].concat())));
+    }
+
+    /// Validation reads the schemas of rejected and dry-run CRDs too.
+    #[test]
+    fn reading_a_schema_interns_no_list_map_keys() {
+        const KEY: &str = "key-of-a-rejected-crd";
+        let schema = crate::custom::Structural::read(&serde_json::json!({ "x-kubernetes-list-map-keys": [KEY] }));
+        assert_eq!(schema.keys, [KEY]);
+        assert!(super::NAMES.lock().is_ok_and(|names| !names.contains(KEY)));
     }
 }

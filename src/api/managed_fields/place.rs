@@ -63,8 +63,8 @@ impl<'a> Place<'a> {
                 _ => Parts::Whole,
             },
             (Shape::Map(_), kind) if kind != ListKind::AtomicMap => Parts::Fields,
-            (Shape::List(_), ListKind::Map(names)) => Parts::Items(Keys { names, items: None }),
-            (Shape::List(_), ListKind::Set) => Parts::Items(Keys { names: &[], items: None }),
+            (Shape::List(_), ListKind::Map(names)) => Parts::Items(Keys { built_in: names, ..Keys::default() }),
+            (Shape::List(_), ListKind::Set) => Parts::Items(Keys::default()),
             _ => Parts::Whole,
         }
     }
@@ -134,8 +134,10 @@ fn custom_parts<'a>(schema: &'a Structural, value: &Value) -> Parts<'a> {
         Type::Object if !schema.atomic => Parts::Fields,
         Type::Any if value.is_object() => Parts::Fields,
         Type::Array => match &schema.list {
-            ListKind::Set => Parts::Items(Keys { names: &[], items: None }),
-            ListKind::Map(_) => Parts::Items(Keys { names: &schema.keys, items: schema.items.as_deref() }),
+            ListKind::Set => Parts::Items(Keys::default()),
+            ListKind::Map(_) => {
+                Parts::Items(Keys { built_in: &[], custom: &schema.keys, items: schema.items.as_deref() })
+            }
             _ => Parts::Whole,
         },
         _ => Parts::Whole,
@@ -143,24 +145,37 @@ fn custom_parts<'a>(schema: &'a Structural, value: &Value) -> Parts<'a> {
 }
 
 /// The fields that tell a list's items from each other; none for a set of scalars, which are told by themselves.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Keys<'a> {
-    names: &'a [&'static str],
+    /// The key fields of a built-in type's list.
+    built_in: &'a [&'static str],
+    /// The key fields of a custom kind's list.
+    custom: &'a [String],
     /// The schema of a custom kind's items, which has their defaults.
     items: Option<&'a Structural>,
 }
 
 impl<'a> Keys<'a> {
+    fn names(self) -> impl Iterator<Item = &'a str> {
+        let built_in: &'a [&'a str] = self.built_in;
+        built_in.iter().copied().chain(self.custom.iter().map(String::as_str))
+    }
+
+    fn is_set(self) -> bool {
+        self.built_in.is_empty() && self.custom.is_empty()
+    }
+
     fn of<'b>(self, item: &'b Value) -> impl Iterator<Item = Option<&'b Value>>
     where
         'a: 'b,
     {
-        let own = self.names.is_empty().then_some(Some(item));
-        own.into_iter().chain(self.names.iter().map(move |key| item.get(key).or_else(|| self.default(key))))
+        let keys: Keys<'b> = self;
+        let own = keys.is_set().then_some(Some(item));
+        own.into_iter().chain(keys.names().map(move |key| item.get(key).or_else(|| keys.default_of(key))))
     }
 
     /// What a key is where an item does not say.
-    fn default(self, key: &str) -> Option<&'a Value> {
+    fn default_of(self, key: &str) -> Option<&'a Value> {
         match self.items {
             Some(items) => items.fields.get(key)?.default.as_ref(),
             None => key_default(key),
@@ -170,19 +185,19 @@ impl<'a> Keys<'a> {
     /// What is wrong with an item that cannot be told from the others.
     pub fn fault(self, item: &Value) -> Option<String> {
         match item {
-            Value::Object(_) if self.names.is_empty() => {
+            Value::Object(_) if self.is_set() => {
                 Some("associative list without keys has an element that's a map type".to_owned())
             }
-            Value::Array(_) if self.names.is_empty() => {
+            Value::Array(_) if self.is_set() => {
                 Some("not supported: associative list with lists as elements".to_owned())
             }
-            Value::Null if self.names.is_empty() => {
+            Value::Null if self.is_set() => {
                 Some("associative list without keys has an element that's an explicit null".to_owned())
             }
-            _ if self.names.is_empty() => None,
+            _ if self.is_set() => None,
             Value::Object(_) if self.of(item).flatten().next().is_none() => Some(format!(
                 "associative list with keys has an element that omits all key fields {:?} (and doesn't have default values for any key fields)",
-                self.names
+                self.names().collect::<Vec<_>>()
             )),
             Value::Object(_) => None,
             Value::Null => Some("associative list with keys may not have a null element".to_owned()),
@@ -192,11 +207,11 @@ impl<'a> Keys<'a> {
 
     /// The step that leads to an item.
     pub fn step(self, item: &Value) -> String {
-        if self.names.is_empty() {
+        if self.is_set() {
             return format!("v:{item}");
         }
-        let found = self.names.iter().zip(self.of(item));
-        let mut keys: Vec<(&str, &Value)> = found.filter_map(|(key, value)| Some((*key, value?))).collect();
+        let found = self.names().zip(self.of(item));
+        let mut keys: Vec<(&str, &Value)> = found.filter_map(|(key, value)| Some((key, value?))).collect();
         keys.sort_unstable_by_key(|(key, _)| *key);
         let mut step = String::with_capacity(64);
         step.push_str("k:{");
