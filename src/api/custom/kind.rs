@@ -42,6 +42,16 @@ impl CustomKind {
         self.info.has(Subresource::Status)
     }
 
+    /// Whether stored JSON has this `apiVersion`. An object that is marked for deletion gets a new revision, but may keep an
+    /// earlier storage version. The object's own `apiVersion` is stored before any nested one.
+    fn is_in_own_version(&self, json: &[u8]) -> bool {
+        const KEY: &[u8] = br#""apiVersion":""#;
+        let start = json.windows(KEY.len()).position(|window| window == KEY);
+        let value = start.and_then(|start| json.get(start + KEY.len()..)).unwrap_or_default();
+        let mut parts = [self.info.group, "/", self.info.version, "\""].into_iter();
+        parts.try_fold(value, |rest, part| rest.strip_prefix(part.as_bytes())).is_some()
+    }
+
     /// Everything but metadata is what a generation counts; the status is not where it has a path of its own.
     fn counted(&self, object: &Value) -> Map<String, Value> {
         let fields = object.as_object().into_iter().flatten();
@@ -118,16 +128,21 @@ impl Strategy for CustomKind {
     }
 
     fn to_stored(&self, mut object: Value) -> Value {
-        if let Some(storage) = &self.storage {
-            set(&mut object, "apiVersion", storage.info.api_version());
-            // Readers of the storage version get the stored bytes, without another pass of defaulting.
-            fill::default(&storage.schema, &mut object);
+        let Some(storage) = &self.storage else { return object };
+        let version = storage.info.api_version();
+        // Only the webhook can change the version. A delete writes the stored object back in the version that it has.
+        if self.converter.is_some() && object.text("apiVersion") != version {
+            return object;
         }
+        set(&mut object, "apiVersion", version);
+        // Readers of the storage version get the stored bytes, without another pass of pruning and defaulting.
+        fill::prune(&storage.schema, &mut object, "", &mut Vec::new());
+        fill::default(&storage.schema, &mut object);
         object
     }
 
     fn shown(&self, json: &[u8], revision: u64) -> Option<Value> {
-        if self.storage.is_none() && revision > self.since {
+        if self.storage.is_none() && revision > self.since && self.is_in_own_version(json) {
             return None;
         }
         let mut object: Value = serde_json::from_slice(json).ok()?;

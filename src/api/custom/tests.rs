@@ -316,6 +316,10 @@ fn a_schema_judges_names_objects_within_and_fractions() {
 
 /// The versions of a CRD whose `spec` has these schemas; the first is stored.
 fn with_specs(specs: &[Value]) -> Vec<Arc<dyn Strategy>> {
+    with_conversion("None", specs)
+}
+
+fn with_conversion(strategy: &str, specs: &[Value]) -> Vec<Arc<dyn Strategy>> {
     let version = |(at, spec): (usize, &Value)| {
         let schema = json!({ "type": "object", "properties": { "spec": spec } });
         let scale = json!({ "specReplicasPath": ".spec.want", "statusReplicasPath": ".spec.have", "labelSelectorPath": ".spec.by" });
@@ -326,6 +330,7 @@ fn with_specs(specs: &[Value]) -> Vec<Arc<dyn Strategy>> {
     };
     let mut definition = definition();
     definition["spec"]["versions"] = specs.iter().enumerate().map(version).collect();
+    definition["spec"]["conversion"] = json!({ "strategy": strategy, "webhook": {} });
     kinds_of(&definition, 10)
 }
 
@@ -374,4 +379,35 @@ fn fields_behind_the_scale_subresource_fit_a_scale() {
     assert_eq!(kind.validate(&object(json!({ "want": 1, "have": 0, "by": "a=b" }))), []);
     let causes = kind.validate(&object(json!({ "want": "3", "have": -1, "by": {} })));
     assert_eq!(causes.iter().map(|cause| &*cause.field).collect::<Vec<_>>(), ["spec.want", "spec.have", "spec.by"]);
+}
+
+/// The schema of an object with these string fields.
+fn strings(names: &[&str]) -> Value {
+    let properties: Value = names.iter().map(|name| (*name, json!({ "type": "string" }))).collect();
+    json!({ "type": "object", "properties": properties })
+}
+
+fn in_v2(spec: Value) -> Value {
+    object(spec).tap(|object| object["apiVersion"] = "example.com/v2".into())
+}
+
+#[test]
+fn stored_objects_are_pruned_by_the_storage_version() {
+    let (specs, both) = ([strings(&["a"]), strings(&["a", "b"])], json!({ "a": "1", "b": "2" }));
+    assert_eq!(with_specs(&specs)[1].to_stored(in_v2(both.clone())), object(json!({ "a": "1" })));
+    assert_eq!(with_conversion("Webhook", &specs)[1].to_stored(object(both)), object(json!({ "a": "1" })));
+}
+
+#[test]
+fn an_object_that_the_webhook_has_not_converted_keeps_its_version_and_fields() {
+    let kinds = with_conversion("Webhook", &[strings(&["a"]), strings(&["b"])]);
+    let unconverted = in_v2(json!({ "b": "2" }));
+    assert_eq!(kinds[1].to_stored(unconverted.clone()), unconverted);
+}
+
+#[test]
+fn an_object_rewritten_in_an_earlier_storage_version_is_served_in_the_requested_one() {
+    let kinds = with_specs(&[strings(&["a"]), strings(&["a"])]);
+    let stored = in_v2(json!({ "a": "1" })).to_string();
+    assert_eq!(kinds[0].shown(stored.as_bytes(), 11), Some(object(json!({ "a": "1" }))));
 }
