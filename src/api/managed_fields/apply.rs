@@ -4,11 +4,11 @@ use super::blank::blank;
 use super::compare::compare;
 use super::entry::{Entry, Operation, stored, take_out, write};
 use super::merge::merge;
-use super::prune::prune;
+use super::prune::{Unowned, prune};
 use super::said::said;
 use super::scope::Scope;
 use super::{Fields, last_applied};
-use crate::kind::Strategy;
+use crate::kind::{Schema, Strategy};
 use serde_json::{Value, json};
 
 /// Who held the fields of an object of which nobody had kept account.
@@ -86,7 +86,9 @@ pub fn apply(
         let mut owned = Fields::read(json!({ "f:metadata": { "f:name": {} } })).unwrap_or_default();
         owned.add(fields.clone());
         entries.iter().for_each(|entry| owned.add(entry.fields.clone()));
-        prune(scope.root, &mut merged, last.fields.root(), Some(owned.root()));
+        let has_other_paths = entries.iter().chain([last]).any(|entry| paths_may_differ(kind, entry));
+        let unowned = if has_other_paths { Unowned::KeepContent } else { Unowned::Remove };
+        prune(scope.root, &mut merged, last.fields.root(), Some(owned.root()), unowned);
     }
 
     let change = compare(scope, live, &merged);
@@ -107,6 +109,12 @@ pub fn apply(
         last_applied::keep(&mut merged, config);
     }
     Ok(merged)
+}
+
+/// Whether an entry was recorded in an API version that may have other paths for the same fields. Entries are not converted.
+fn paths_may_differ(kind: &dyn Strategy, entry: &Entry) -> bool {
+    let converts = matches!(kind.schema(), Schema::BuiltIn(_)) || kind.converter().is_some();
+    converts && entry.api_version != kind.info().api_version()
 }
 
 fn conflicts(

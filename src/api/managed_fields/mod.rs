@@ -57,10 +57,11 @@ pub fn update(
         return;
     }
     let change = compare(Scope::new(kind, subresource), old.unwrap_or_else(|| blank(kind.info().kind)), object);
-    let mut mine = None;
+    let (mut mine, api_version) = (None, kind.info().api_version());
     for entry in &mut entries {
         entry.fields.subtract(&change.gone);
-        if entry.is(manager, Operation::Update, subresource) {
+        // As upstream, one entry for each version: an entry's paths are those of its version.
+        if entry.is(manager, Operation::Update, subresource) && entry.api_version == api_version {
             mine = Some(entry);
         } else {
             entry.fields.subtract(&change.set);
@@ -71,13 +72,12 @@ pub fn update(
             Some(entry) => {
                 entry.fields.add(change.set);
                 entry.time = now.to_owned();
-                entry.api_version = kind.info().api_version();
             }
             None => entries.push(Entry {
                 manager: manager.to_owned(),
                 operation: Operation::Update,
                 subresource: subresource.to_owned(),
-                api_version: kind.info().api_version(),
+                api_version,
                 time: now.to_owned(),
                 fields: change.set,
             }),

@@ -543,3 +543,34 @@ mod sets {
         }
     }
 }
+
+#[test]
+fn an_apply_keeps_what_is_owned_in_another_version() {
+    let [v1, v2] = ["v1", "v2"]
+        .map(|version| &**registry::by_resource("autoscaling", version, "horizontalpodautoscalers").unwrap());
+    let config = |version: &str, metadata: Value, spec: Value| json!({ "apiVersion": version, "kind": "HorizontalPodAutoscaler", "metadata": metadata, "spec": spec });
+    let spec = json!({ "maxReplicas": 3, "scaleTargetRef": { "kind": "Deployment", "name": "web" } });
+    let annotated = config("autoscaling/v1", json!({ "name": "h", "annotations": { "a": "b" } }), spec.clone());
+    let stored = v1.to_stored(applied(v1, None, &annotated, "first").unwrap());
+    let behavior = json!({ "behavior": { "scaleDown": { "selectPolicy": "Disabled" } } });
+    let stored = forced(v2, &stored, &config("autoscaling/v2", json!({ "name": "h" }), behavior), "second");
+
+    // In v1 the behavior is an annotation, and the first manager gives up the only annotation that has an owner.
+    let live = v1.shown(stored.to_string().as_bytes(), 1).unwrap();
+    let stored = v1.to_stored(forced(v1, &live, &config("autoscaling/v1", json!({ "name": "h" }), spec), "first"));
+    assert_eq!(stored.text("spec.behavior.scaleDown.selectPolicy"), "Disabled");
+    assert!(!stored.has("metadata.annotations.a"));
+}
+
+#[test]
+fn updates_in_two_versions_have_an_entry_each() {
+    let mut old = json!({ "metadata": { "name": "e" }, "message": "a" });
+    update(kind("", "events"), &mut old, None, "m", "", T1);
+    let events = kind("events.k8s.io", "events");
+    let old = events.shown(old.to_string().as_bytes(), 1).unwrap();
+    let mut new = old.clone();
+    new["reason"] = "b".into();
+    update(events, &mut new, Some(&old), "m", "", T2);
+    let versions: Vec<&str> = new.list("metadata.managedFields").iter().map(|entry| entry.text("apiVersion")).collect();
+    assert_eq!(versions, ["v1", "events.k8s.io/v1"]);
+}
