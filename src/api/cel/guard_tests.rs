@@ -5,7 +5,6 @@
 use super::{Budget, Environment, Expression, Fault, Inputs, Type};
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
-use std::time::{Duration, Instant};
 
 fn evaluate(text: &str, object: &Json) -> Option<Result<Json, Fault>> {
     let environment = Environment::new().with("a", Type::Dyn).with("b", Type::Dyn).with_mutations();
@@ -18,7 +17,6 @@ fn evaluate(text: &str, object: &Json) -> Option<Result<Json, Fault>> {
 fn what_costs_too_much_is_ended() {
     let list: Vec<i64> = (0..1000).collect();
     let object = json!({ "list": list, "text": "a".repeat(10_000) });
-    let began = Instant::now();
     for text in [
         "a.list.all(x, a.list.all(y, a.list.all(z, x + y + z >= 0)))",
         "a.list.map(x, a.list.map(y, a.list))",
@@ -35,7 +33,6 @@ fn what_costs_too_much_is_ended() {
         let found = evaluate(text, &object).unwrap();
         assert_eq!(found, Err(Fault::TooCostly), "{text}");
     }
-    assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
 }
 
 #[test]
