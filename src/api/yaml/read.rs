@@ -13,19 +13,39 @@ use std::collections::HashMap;
 /// Deepest nesting of the result, with aliases expanded.
 const DEEPEST: usize = 120;
 
-/// How many more bytes, counted as JSON, may be copied for anchors and aliases. Aliases of aliases grow exponentially.
+/// Most memory, by [`memory_of`], for the copies of all anchors, and again for those of all aliases. A limit on bytes of JSON is
+/// not enough: a map of five bytes takes over 600.
+const MAX_COPY_MEMORY: usize = 32 << 20;
+/// Estimated memory of a value with its key and the spare capacity of its parent.
+const VALUE_MEMORY: usize = 128;
+/// Memory of the first B-tree node of a map.
+const MAP_MEMORY: usize = 640;
+
+/// Estimates the memory of a value, without the text of its strings.
+fn memory_of(value: &Value) -> usize {
+    VALUE_MEMORY
+        + match value {
+            Value::Array(items) => items.iter().map(memory_of).sum::<usize>(),
+            Value::Object(map) if !map.is_empty() => MAP_MEMORY + map.values().map(memory_of).sum::<usize>(),
+            _ => 0,
+        }
+}
+
+/// How much more may be copied for anchors and aliases, as bytes of JSON and as memory. Aliases of aliases grow exponentially.
 #[derive(Debug)]
 pub struct AliasBudget {
     limit: usize,
     anchors: usize,
     aliases: usize,
+    anchor_memory: usize,
+    alias_memory: usize,
 }
 
 impl AliasBudget {
     /// The budget of a stream of this many bytes.
     pub fn for_input(bytes: usize) -> Self {
         let limit = expansion_limit(bytes);
-        Self { limit, anchors: limit, aliases: limit }
+        Self { limit, anchors: limit, aliases: limit, anchor_memory: MAX_COPY_MEMORY, alias_memory: MAX_COPY_MEMORY }
     }
 
     fn exceeded(&self) -> String {
@@ -37,6 +57,7 @@ impl AliasBudget {
 struct Anchor {
     value: Value,
     bytes: usize,
+    memory: usize,
     depth: usize,
 }
 
@@ -131,6 +152,7 @@ impl Reader {
                     return Err(too_deep());
                 }
                 budget.aliases = budget.aliases.checked_sub(anchor.bytes).ok_or_else(|| budget.exceeded())?;
+                budget.alias_memory = budget.alias_memory.checked_sub(anchor.memory).ok_or_else(too_many_values)?;
                 let value = anchor.value.clone();
                 return self.put(value, None);
             }
@@ -170,8 +192,10 @@ impl Reader {
         if anchor > 0 {
             let bytes = size_within(value, budget.anchors).ok_or_else(|| budget.exceeded())?;
             let depth = depth_within(value, DEEPEST).ok_or_else(too_deep)?;
+            let memory = memory_of(value);
             budget.anchors -= bytes;
-            self.anchors.insert(anchor, Anchor { value: value.clone(), bytes, depth });
+            budget.anchor_memory = budget.anchor_memory.checked_sub(memory).ok_or_else(too_many_values)?;
+            self.anchors.insert(anchor, Anchor { value: value.clone(), bytes, memory, depth });
         }
         Ok(())
     }
@@ -205,6 +229,10 @@ impl Reader {
         }
         Ok(())
     }
+}
+
+fn too_many_values() -> String {
+    format!("anchors and aliases unfold to more values than fit in {} MiB of memory", MAX_COPY_MEMORY >> 20)
 }
 
 fn too_deep() -> String {
@@ -346,5 +374,13 @@ mod tests {
         let repeated = |count: usize| format!("a: &a {}\nb: [{}]\n", "x".repeat(50_000), vec!["*a"; count].join(","));
         assert!(read(&repeated(50)).is_ok());
         assert!(read(&repeated(100)).unwrap_err().problem.contains("unfold"));
+    }
+
+    #[test]
+    fn aliases_of_small_maps_are_limited_by_their_memory() {
+        let maps = vec!["{k: 1}"; 1000].join(",");
+        let repeated = |count: usize| format!("a: &a [{maps}]\nb: [{}]\n", vec!["*a"; count].join(","));
+        assert!(read(&repeated(20)).is_ok());
+        assert!(read(&repeated(50)).unwrap_err().problem.contains("32 MiB of memory"));
     }
 }

@@ -24,6 +24,8 @@ pub(super) struct Bounds {
 impl Bounds {
     /// Of users; 3 MiB, as upstream.
     pub(super) const USER: Self = Self { most: 3 * 1024 * 1024, patience: Duration::from_secs(60) };
+    /// Of self-subject reviews, which need no role. A parsed body can take several hundred times its size.
+    pub(super) const SELF_REVIEW: Self = Self { most: 64 * 1024, ..Self::USER };
     /// Of who need not say who they are: many times what a host says that joins.
     pub(super) const STRANGER: Self = Self { most: 64 * 1024, patience: Duration::from_secs(5) };
 }
@@ -122,5 +124,20 @@ pub(super) fn yaml(body: &[u8], options: &mut WriteOptions) -> Result<Value, Sta
         }
         (None, _) => Err(Status::bad_request("the request's body is empty: an object is expected")),
         (Some(_), Some(_)) => Err(Status::bad_request("the request's body holds several YAML documents: send one")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::http::client::client;
+
+    #[tokio::test]
+    async fn reviews_that_need_no_role_have_a_small_body_limit() {
+        let client = client().await;
+        let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
+        for (spaces, code) in [(60_000, 201), (70_000, 413)] {
+            let body = format!("{{{}}}", " ".repeat(spaces));
+            assert_eq!(client.send("POST", path, &[], body).await.code, code);
+        }
     }
 }

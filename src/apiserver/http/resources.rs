@@ -319,7 +319,8 @@ where
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
     if reviews::GROUPS.contains(&path.group.as_str()) && path.version == "v1" {
-        let body = intake::read(body, Bounds::USER).await?;
+        let bounds = if path.plural.starts_with("selfsubject") { Bounds::SELF_REVIEW } else { Bounds::USER };
+        let body = intake::read(body, bounds).await?;
         let json = intake::object(&asked.headers, &body, &mut WriteOptions::default())?;
         let now = time::from_system(SystemTime::now()).as_second();
         let judge = Judge { access: &front.api.access, view: &front.api.store.view(), now };
