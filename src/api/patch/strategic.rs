@@ -86,7 +86,7 @@ impl<'a> Merger<'a> {
             let keeps = |name: &str| kept.contains(name);
             if let Some(name) = patch.iter().find_map(|(name, value)| {
                 // What a null takes away is not kept, and need not be listed.
-                (!value.is_null() && !name.starts_with('$') && !keeps(name)).then_some(name)
+                (!value.is_null() && !is_directive(name) && !keeps(name)).then_some(name)
             }) {
                 let message = format!("$retainKeys must list every field of its patch, but {name} is missing");
                 return Err(PatchError::malformed(message));
@@ -249,6 +249,11 @@ impl<'a> Merger<'a> {
     }
 }
 
+/// Other keys that begin with `$` are data, such as `$schema` in opaque parameters.
+fn is_directive(name: &str) -> bool {
+    matches!(name, DIRECTIVE | RETAIN_KEYS) || name.starts_with(DELETE_FROM) || name.starts_with(ORDER)
+}
+
 fn unknown_directive(directive: Option<&str>, value: Option<&Value>) -> PatchError {
     let shown = directive.map_or_else(|| value.unwrap_or(&Value::Null).to_string(), str::to_owned);
     PatchError::malformed(format!("unknown patch type found: {shown}"))
@@ -274,7 +279,7 @@ fn union(original: &[Value], patch: &[Value]) -> Vec<Value> {
 
 fn without_nulls(map: &Map<String, Value>) -> Map<String, Value> {
     map.iter()
-        .filter(|(name, value)| !value.is_null() && !name.starts_with('$'))
+        .filter(|(name, value)| !value.is_null() && !is_directive(name))
         .map(|(name, value)| (name.clone(), clean(value)))
         .collect()
 }

@@ -165,3 +165,9 @@ fn malformed_patches_are_refused_with_their_reason() {
         assert_eq!(error.code, 400);
     }
 }
+
+#[test]
+fn dollar_keys_that_are_no_directives_are_data() {
+    let class = json!({ "spec": { "config": [{ "opaque": { "driver": "d", "parameters": { "$schema": "s" } } }] } });
+    check("io.k8s.api.resource.v1.DeviceClass", json!({}), class.clone(), class);
+}
