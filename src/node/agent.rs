@@ -231,6 +231,7 @@ impl Agent {
                 images: doors.images,
                 network: Arc::clone(&shared.network),
                 past: Arc::clone(&past),
+                host_ips: shared.config.addresses().iter().copied().collect(),
                 world: Arc::clone(&shared.world),
             },
         };

@@ -113,9 +113,10 @@ impl Agent for Echo {
         request: tonic::Request<tonic::Streaming<ForwardInput>>,
     ) -> Result<tonic::Response<Chunks>, tonic::Status> {
         let mut inputs = request.into_inner();
-        let port = inputs.message().await?.map_or(0, |first| first.port);
+        let ForwardInput { port, pod_ip_only, .. } = inputs.message().await?.unwrap_or_default();
         if port != 80 {
-            return Err(tonic::Status::unavailable("nobody listens"));
+            let address = if pod_ip_only { "the pod IP" } else { "loopback" };
+            return Err(tonic::Status::unavailable(format!("nobody listens on {address}")));
         }
         // Answers once, and is gone.
         let answer = async move {
@@ -388,7 +389,18 @@ async fn ports_are_forwarded_by_plain_channels() {
     }
     assert_eq!(channels[..3], [&b"\x50\0typed"[..], b"\x50\0", b"\x51\0"]);
     let why = String::from_utf8_lossy(&channels[3][2..]);
-    assert!(why.starts_with("error forwarding port 81 to pod p: ") && why.contains("nobody listens"), "{why}");
+    assert!(
+        why.starts_with("error forwarding port 81 to pod p: ") && why.contains("nobody listens on loopback"),
+        "{why}"
+    );
+}
+
+#[tokio::test]
+async fn the_proxy_asks_the_node_for_the_pod_ip_only() {
+    let c = client().await;
+    pod_on_echo(&c.front.api).await;
+    let status = c.send("GET", "/api/v1/namespaces/default/pods/p:81/proxy/", &[], "").await.json();
+    assert!(status["message"].as_str().unwrap().ends_with("nobody listens on the pod IP"), "{status}");
 }
 
 #[tokio::test]

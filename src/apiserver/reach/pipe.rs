@@ -33,7 +33,8 @@ pub(crate) async fn open(nodes: &NodeClients, place: &Place) -> Result<Box<dyn I
     };
     let mut agent = nodes.agent(node).map_err(|error| Status::internal(error.to_string()))?;
     let (to_node, inputs) = mpsc::channel(QUEUE);
-    let first = ForwardInput { pod: Some(pod.clone()), port: port.into(), ..ForwardInput::default() };
+    let pod_ip_only = place.pod_ip_only;
+    let first = ForwardInput { pod: Some(pod.clone()), port: port.into(), pod_ip_only, ..ForwardInput::default() };
     // There is room: nothing was sent yet.
     let _ = to_node.try_send(first);
     let chunks = agent.port_forward(ReceiverStream::new(inputs)).await;

@@ -13,6 +13,7 @@ use raftsman_proto::v1::{
     PodRef, StatsRequest, StatsResponse, StreamInput,
 };
 use raftsman_runtime::border::{ExecRequest, Images, LogOptions, Pods, RuntimeError};
+use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -30,6 +31,8 @@ pub struct AgentService {
     pub network: Arc<dyn Network>,
     /// What was used over the last hour.
     pub past: Arc<Past>,
+    /// The node's addresses, which its `hostNetwork` pods share.
+    pub(crate) host_ips: Vec<IpAddr>,
     /// What the node knows: the masters know a static pod by its mirror's uid.
     pub(crate) world: Arc<RwLock<World>>,
 }

@@ -36,8 +36,18 @@ async fn connect_inside(netns: PathBuf, port: u16) -> std::io::Result<TcpStream>
     TcpStream::from_std(stream)
 }
 
-/// Localhost inside the pod, else the pod's address (a listener on that alone).
-async fn connect(pod: &PodStatus, port: u16) -> std::io::Result<TcpStream> {
+/// Connects from the node to the first of a pod's addresses that accepts.
+async fn connect_to_pod_ip(addresses: &[IpAddr], port: u16) -> std::io::Result<TcpStream> {
+    let addresses: Vec<SocketAddr> = addresses.iter().map(|ip| SocketAddr::new(*ip, port)).collect();
+    tokio::time::timeout(CONNECT, TcpStream::connect(addresses.as_slice())).await?
+}
+
+/// Localhost inside the pod, else the pod's address (a listener on that alone). `pod_ip_only` leaves localhost out.
+async fn connect(pod: &PodStatus, host_ips: &[IpAddr], port: u16, pod_ip_only: bool) -> std::io::Result<TcpStream> {
+    if pod_ip_only {
+        let addresses = if pod.netns.is_some() { pod.addresses.as_slice() } else { host_ips };
+        return connect_to_pod_ip(addresses, port).await;
+    }
     let first = match &pod.netns {
         Some(netns) => connect_inside(netns.clone(), port).await,
         None => TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await,
@@ -65,7 +75,7 @@ pub(super) async fn forward(node: &AgentService, mut inputs: Streaming<ForwardIn
         let PodSpec { namespace, name, .. } = &pod.spec;
         return Err(Status::unavailable(format!("pod {namespace}/{name}: no container of it runs")));
     }
-    let stream = connect(&pod, port).await;
+    let stream = connect(&pod, &node.host_ips, port, first.pod_ip_only).await;
     let stream = stream.map_err(|error| {
         Status::unavailable(format!("pod {}/{}: port {port}: {error}", pod.spec.namespace, pod.spec.name))
     })?;
@@ -114,6 +124,7 @@ fn relay(
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::plan::fixture::{exited, root, running};
 
@@ -122,5 +133,22 @@ mod tests {
         assert!(runs(&root(vec![exited("a", 0, 0, 1, 0), running("b", 0, 0)])));
         assert!(!runs(&root(vec![exited("a", 0, 0, 1, 0)])));
         assert!(!runs(&PodStatus { released: true, ..root(vec![running("b", 0, 0)]) }));
+    }
+
+    #[tokio::test]
+    async fn only_port_forward_reaches_a_listener_on_localhost() {
+        let pod_ip = IpAddr::from([127, 0, 0, 2]);
+        let on_localhost = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let on_pod_ip = tokio::net::TcpListener::bind((pod_ip, 0)).await.unwrap();
+        let (private, public) = (on_localhost.local_addr().unwrap(), on_pod_ip.local_addr().unwrap());
+        let host_network = PodStatus { netns: None, addresses: Vec::new(), ..root(Vec::new()) };
+        let own_network = PodStatus { addresses: vec![pod_ip], ..root(Vec::new()) };
+        let reached = async |pod: &PodStatus, host_ips: &[IpAddr], port: u16, pod_ip_only: bool| {
+            connect(pod, host_ips, port, pod_ip_only).await.and_then(|stream| stream.peer_addr()).ok()
+        };
+        assert_eq!(reached(&host_network, &[pod_ip], private.port(), false).await, Some(private));
+        assert_ne!(reached(&host_network, &[pod_ip], private.port(), true).await, Some(private));
+        assert_eq!(reached(&host_network, &[pod_ip], public.port(), true).await, Some(public));
+        assert_eq!(reached(&own_network, &[], public.port(), true).await, Some(public));
     }
 }

@@ -147,6 +147,7 @@ mod tests {
                 images: Arc::clone(&images),
                 network: Arc::new(FakeNetwork::default()),
                 past: Arc::default(),
+                host_ips: Vec::new(),
                 world,
             },
             store: StoreService { images: Arc::clone(&images) },
