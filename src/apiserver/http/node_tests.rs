@@ -31,6 +31,12 @@ const MUCH: usize = 1500;
 static COUNTED: std::sync::LazyLock<tokio::sync::watch::Sender<Option<usize>>> =
     std::sync::LazyLock::new(|| tokio::sync::watch::Sender::new(None));
 
+/// A port that greets, reads nothing until [`SLOW_PORT_READS`] is notified, and then counts its input in [`SLOW_PORT_BYTES`].
+const SLOW_PORT: u32 = 82;
+static SLOW_PORT_READS: tokio::sync::Notify = tokio::sync::Notify::const_new();
+static SLOW_PORT_BYTES: std::sync::LazyLock<tokio::sync::watch::Sender<Option<usize>>> =
+    std::sync::LazyLock::new(|| tokio::sync::watch::Sender::new(None));
+
 /// A node that answers with what it was asked, and always uses the same.
 struct Echo(StatsResponse);
 
@@ -114,6 +120,20 @@ impl Agent for Echo {
     ) -> Result<tonic::Response<Chunks>, tonic::Status> {
         let mut inputs = request.into_inner();
         let ForwardInput { port, pod_ip_only, .. } = inputs.message().await?.unwrap_or_default();
+        if port == SLOW_PORT {
+            let count = async move {
+                SLOW_PORT_READS.notified().await;
+                let mut count = 0;
+                while let Ok(Some(input)) = inputs.message().await {
+                    count += input.data.len();
+                }
+                SLOW_PORT_BYTES.send_replace(Some(count));
+                Chunk::default()
+            };
+            let greeting = futures::stream::iter([Chunk { data: Bytes::from_static(b"hello") }]);
+            let chunks = greeting.chain(futures::stream::once(count)).map(Ok::<Chunk, tonic::Status>);
+            return Ok(tonic::Response::new(Box::pin(chunks)));
+        }
         if port != 80 {
             let address = if pod_ip_only { "the pod IP" } else { "loopback" };
             return Err(tonic::Status::unavailable(format!("nobody listens on {address}")));
@@ -393,6 +413,26 @@ async fn ports_are_forwarded_by_plain_channels() {
         why.starts_with("error forwarding port 81 to pod p: ") && why.contains("nobody listens on loopback"),
         "{why}"
     );
+}
+
+#[tokio::test]
+async fn port_forward_delivers_all_input_of_a_client_that_closes_at_once() {
+    let server = running().await;
+    pod_on_echo(&server.api).await;
+    let path = format!("/api/v1/namespaces/default/pods/p/portforward?ports={SLOW_PORT}");
+    let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
+    request.headers_mut().insert("sec-websocket-protocol", "v4.channel.k8s.io".parse().unwrap());
+    let stream = server.connect(server.admin(), b"http/1.1").await;
+    let (mut socket, _) = tokio_tungstenite::client_async(request, stream).await.unwrap();
+    while !socket.next().await.unwrap().unwrap().into_data().ends_with(b"hello") {}
+    // More than the way to the node buffers, in fewer messages than the server queues.
+    for _ in 0..32 {
+        socket.send(Message::Binary(vec![0; 1 + (256 << 10)].into())).await.unwrap();
+    }
+    socket.close(None).await.unwrap();
+    while let Some(Ok(_)) = socket.next().await {}
+    SLOW_PORT_READS.notify_one();
+    assert_eq!(*SLOW_PORT_BYTES.subscribe().wait_for(Option::is_some).await.unwrap(), Some(8 << 20));
 }
 
 #[tokio::test]

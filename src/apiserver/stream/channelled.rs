@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
 use raftsman_api::status::Status;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_tungstenite::tungstenite::Message;
@@ -19,6 +20,8 @@ pub(super) const PROTOCOLS: [&str; 3] = ["v4.channel.k8s.io", "v4.base64.channel
 const PORTS_MOST: usize = 128;
 /// Messages that wait for a side that is slower than the other.
 const HELD: usize = 64;
+/// How long the pod has to read the remaining input after the client has disconnected.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The ports that a request names, one by one or with commas between.
 ///
@@ -54,7 +57,7 @@ impl Way for Channel {
     }
 }
 
-/// Serves a client until all connections to the pod have ended, or it goes away.
+/// Serves a client until all connections to the pod have ended, or it goes away. What it has sent by then is still delivered.
 pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, dialect: Dialect, ports: Vec<u16>) {
     let (mut to_client, mut from_client) = socket.split();
     let (messages, mut outgoing) = mpsc::channel(HELD);
@@ -88,6 +91,8 @@ pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, dialect: Di
     let writing = async {
         while let Some(message) = outgoing.recv().await {
             if to_client.send(message).await.is_err() {
+                // The socket may still hold input.
+                discard(&mut outgoing).await;
                 return false;
             }
         }
@@ -96,11 +101,22 @@ pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, dialect: Di
     let told = tokio::select! {
         () = reading => false,
         told = writing => told,
-        () = forwarder.ended() => false,
+        () = forwarder.ended() => return,
     };
     if told {
         part(&mut from_client).await;
     }
+    drop((to_client, from_client, inputs));
+    tokio::select! {
+        () = discard(&mut outgoing) => {}
+        () = forwarder.ended() => {}
+    }
+}
+
+/// Discards the pod's output until all connections have ended, or for [`DRAIN_TIMEOUT`].
+async fn discard(outgoing: &mut mpsc::Receiver<Message>) {
+    let rest = async { while outgoing.recv().await.is_some() {} };
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, rest).await;
 }
 
 async fn connect(
