@@ -42,6 +42,17 @@ impl ClientCertificates {
     }
 }
 
+/// The last second (Unix time) in which a chain that was just verified is valid.
+pub(crate) fn valid_until(chain: &[CertificateDer<'_>]) -> Option<i64> {
+    let not_after = |der: &CertificateDer<'_>| {
+        X509Certificate::from_der(der).ok().map(|(_, certificate)| certificate.validity().not_after.timestamp())
+    };
+    let (leaf, intermediates) = chain.split_first()?;
+    // An intermediate that has expired already was not part of the verified path.
+    let now = jiff::Timestamp::now().as_second();
+    intermediates.iter().filter_map(not_after).filter(|end| *end >= now).chain(not_after(leaf)).min()
+}
+
 /// Takes the connection's certificate for who it names.
 pub(super) struct Certificate;
 

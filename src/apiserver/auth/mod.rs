@@ -18,6 +18,7 @@ mod tokens;
 mod user;
 
 pub use authorize::{Attributes, Authorizer, Decision};
+pub(crate) use certificate::valid_until;
 pub use certificate::{ClientCertificates, user_of};
 pub(crate) use front_proxy::{EXTRA, GROUP, USER};
 pub use hosts::check_host;

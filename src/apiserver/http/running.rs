@@ -48,6 +48,15 @@ impl Authority {
         params.distinguished_name.push(DnType::OrganizationName, organisation);
         (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
     }
+
+    /// An administrator's certificate that expires this long after the Unix epoch.
+    pub(super) fn sign_admin_until(&self, not_after: std::time::Duration) -> (String, String) {
+        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+        params.distinguished_name.push(DnType::CommonName, "admin");
+        params.distinguished_name.push(DnType::OrganizationName, "system:masters");
+        params.not_after = rcgen::date_time_ymd(1970, 1, 1) + not_after;
+        (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
+    }
 }
 
 /// Of a server that does nothing beside the Kubernetes API.

@@ -9,7 +9,7 @@ use super::metrics::Metrics;
 use super::operations::{self, Operations};
 use super::slots::{Slot, Slots};
 use super::tls::{TlsPems, configure};
-use crate::auth::{ClientCertificates, Unknown};
+use crate::auth::{ClientCertificates, Unknown, valid_until};
 use crate::backup::BackupSource;
 use crate::fairness::{ADJUSTING, Fairness, too_many};
 use crate::stream::NodeClients;
@@ -238,6 +238,7 @@ impl Connection {
             Some(chain) => self.clients.verify(chain).map_err(Unknown::Refused),
             None => Err(Unknown::Nameless),
         };
+        let expiry = stream.get_ref().1.peer_certificates().filter(|_| who.is_ok()).and_then(valid_until);
         if who.is_ok() {
             self.slot.protect();
         }
@@ -246,6 +247,8 @@ impl Connection {
         let front = self.front.clone();
         let asked = CancellationToken::new();
         let first = asked.clone();
+        let expired = CancellationToken::new();
+        let on_expiry = expired.clone();
         let awaited = Mutex::new(Some(awaited));
         let answered_by_http1: Arc<Mutex<Option<Instant>>> = Arc::default();
         let answered = answered_by_http1.clone();
@@ -257,7 +260,13 @@ impl Connection {
             if operations::moves_service(&front, &request) {
                 awaited.lock().take();
             }
-            let (front, who) = (front.clone(), who.clone());
+            let who = if expiry.is_some_and(|expiry| jiff::Timestamp::now().as_second() > expiry) {
+                on_expiry.cancel();
+                Err(Unknown::Refused("the client certificate has expired".to_owned()))
+            } else {
+                who.clone()
+            };
+            let front = front.clone();
             let answered = (request.version() < Version::HTTP_2).then(|| answered.clone());
             async move {
                 if crowded {
@@ -317,6 +326,11 @@ impl Connection {
                     connection.as_mut().graceful_shutdown();
                 }
                 () = asked.cancelled(), if crowded && !told => {
+                    told = true;
+                    connection.as_mut().graceful_shutdown();
+                }
+                // The client can show a renewed certificate only on a new connection.
+                () = expired.cancelled(), if !told => {
                     told = true;
                     connection.as_mut().graceful_shutdown();
                 }

@@ -27,6 +27,23 @@ async fn certificates_say_who_asks() {
 }
 
 #[tokio::test]
+async fn a_certificate_that_expires_is_refused_on_its_open_connections() {
+    let server = running().await;
+    let now = || std::time::UNIX_EPOCH.elapsed().unwrap();
+    let not_after = Duration::from_secs(now().as_secs() + 1);
+    let identity = server.authority.sign_admin_until(not_after);
+    let mut open = Vec::new();
+    for alpn in [b"http/1.1".as_slice(), b"h2"] {
+        open.push((server.connect(Some(identity.clone()), alpn).await, alpn));
+    }
+    // Certificates expire by the wall clock, which cannot be paused.
+    tokio::time::sleep((not_after + Duration::from_millis(1100)).saturating_sub(now())).await;
+    for (stream, alpn) in open {
+        assert_eq!(server.ask(stream, alpn, "/api/v1/pods").await.status(), 401);
+    }
+}
+
+#[tokio::test]
 async fn who_asks_nothing_is_let_go() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     let server = running().await;
