@@ -13,7 +13,7 @@ use raftsman_pki::{Authority, PkiError, Signer};
 use raftsman_state::{Object, Resource};
 use raftsman_store::border::Store;
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ const CONTROLLER: &str = "certificate-controller";
 const REQUESTS: &str = "certificates.k8s.io/certificatesigningrequests";
 /// Between two looks for old requests.
 const EVERY: Duration = Duration::from_secs(600);
+/// After the CA could not be read or a write has failed.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// A request that was answered is kept for an hour, as upstream does it.
 const ANSWERED: i64 = 3600;
 /// One that nobody has answered, for a day.
@@ -42,28 +44,43 @@ impl Signing {
         loop {
             let view = self.store.view();
             let now = Timestamp::now();
-            let plan = view.list(&Resource::from(REQUESTS), None).filter_map(|object| self.plan(object, now));
-            let old = view.list(&Resource::from(POD_REQUESTS), None).filter(|object| is_over(&object.json, now));
-            for action in plan.chain(old.map(|object| delete(object))).collect::<Vec<Action>>() {
-                if let Err(error) = self.executor.execute(CONTROLLER, &action).await {
-                    tracing::debug!(%error, %action, "not written");
+            let (mut actions, mut delay) = (Vec::new(), EVERY);
+            for object in view.list(&Resource::from(REQUESTS), None) {
+                match plan(&self.pki, object, now) {
+                    Ok(action) => actions.extend(action),
+                    Err(error) => {
+                        tracing::warn!(%error, request = object.key.name(), "cannot read the CA to sign a CSR; retrying");
+                        delay = RETRY_DELAY;
+                    }
                 }
             }
-            let _ = tokio::time::timeout(EVERY, tables::changed(&*self.store, &[REQUESTS], &view)).await;
+            let old = view.list(&Resource::from(POD_REQUESTS), None).filter(|object| is_over(&object.json, now));
+            actions.extend(old.map(|object| delete(object)));
+            for action in actions {
+                if let Err(error) = self.executor.execute(CONTROLLER, &action).await {
+                    tracing::debug!(%error, %action, "not written");
+                    delay = RETRY_DELAY;
+                }
+            }
+            let _ = tokio::time::timeout(delay, tables::changed(&*self.store, &[REQUESTS], &view)).await;
         }
     }
+}
 
-    fn plan(&self, object: &Object, now: Timestamp) -> Option<Action> {
-        let request: Value = serde_json::from_slice(&object.json).ok()?;
-        if is_old(&request, now) {
-            return Some(delete(object));
-        }
-        let signer = waits_for(&request)?;
-        let signed = Authority::load(&self.pki).and_then(|authority| sign(signer, &authority, &request, now));
-        let (key, revision) = (object.key.clone(), object.revision);
-        let object = answered(request, signed, &time::seconds(now));
-        Some(Action::Update { key, revision, object, part: Some(Subresource::Status) })
+/// What to write for a request.
+///
+/// # Errors
+/// The CA in `pki` cannot be read. That is no fault of the request, and must not fail it: the condition `Failed` is final.
+fn plan(pki: &Path, object: &Object, now: Timestamp) -> Result<Option<Action>, PkiError> {
+    let Ok(request) = serde_json::from_slice::<Value>(&object.json) else { return Ok(None) };
+    if is_old(&request, now) {
+        return Ok(Some(delete(object)));
     }
+    let Some(signer) = waits_for(&request) else { return Ok(None) };
+    let signed = sign(signer, &Authority::load(pki)?, &request, now);
+    let (key, revision) = (object.key.clone(), object.revision);
+    let object = answered(request, signed, &time::seconds(now));
+    Ok(Some(Action::Update { key, revision, object, part: Some(Subresource::Status) }))
 }
 
 fn delete(object: &Object) -> Action {
@@ -125,7 +142,9 @@ fn answered(mut request: Value, signed: Result<String, PkiError>, now: &str) -> 
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+    use raftsman_state::{Body, Key};
 
     fn request(approved: &str, certificate: &str) -> Value {
         let conditions = match approved {
@@ -147,6 +166,17 @@ mod tests {
         assert_eq!(waits_for(&request(at, "x")), None);
         let refused = PkiError::Certificate { subject: "the request".to_owned(), reason: "no".to_owned() };
         assert_eq!(waits_for(&answered(request(at, ""), Err(refused), at)), None, "a refusal is final");
+    }
+
+    #[test]
+    fn a_request_waits_while_the_ca_cannot_be_read() {
+        let (at, pki) = ("2026-01-01T00:00:00Z", tempfile::tempdir().unwrap());
+        let key = Key::new(&Resource::from(REQUESTS), "", "r");
+        let object = Object::new(key, Arc::default(), &Body::plain(request(at, "").to_string()), 1);
+        let now = at.parse().unwrap();
+        assert!(matches!(plan(pki.path(), &object, now), Err(PkiError::File { .. })));
+        Authority::open(pki.path(), "local").unwrap();
+        assert!(matches!(plan(pki.path(), &object, now), Ok(Some(Action::Update { .. }))));
     }
 
     #[test]
