@@ -6,15 +6,16 @@ use crate::dns::outside::Outside;
 use crate::dns::table::Table;
 use crate::dns::wire::{self, Reply, Transport};
 use parking_lot::RwLock;
-use std::net::SocketAddr;
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-/// Clients connected by TCP at the same time.
-const STREAMS: usize = 128;
+/// TCP connections open at the same time, of all clients.
+const MAX_CONNECTIONS: usize = 512;
 /// How long a TCP client may be silent.
 const IDLE: Duration = Duration::from_secs(10);
 
@@ -106,21 +107,43 @@ async fn answer(socket: &UdpSocket, bytes: &[u8], client: SocketAddr) {
 
 /// Answers clients that connect by TCP.
 pub async fn serve_tcp(listener: TcpListener, known: Arc<Known>) {
-    let mut clients = JoinSet::new();
+    accept_connections(listener, known, MAX_CONNECTIONS).await;
+}
+
+/// Never stops accepting: the backlog is shared, so one client's connections would keep all others waiting there.
+async fn accept_connections(listener: TcpListener, known: Arc<Known>, limit: usize) {
+    let mut tasks = JoinSet::new();
+    // Oldest first.
+    let mut open: Vec<(IpAddr, AbortHandle)> = Vec::new();
     loop {
-        while clients.len() >= STREAMS {
-            clients.join_next().await;
-        }
-        while clients.try_join_next().is_some() {}
         match listener.accept().await {
-            Ok((stream, _)) => {
-                clients.spawn(serve_stream(stream, Arc::clone(&known)));
+            Ok((stream, client)) => {
+                while tasks.try_join_next().is_some() {}
+                open.retain(|(_, task)| !task.is_finished());
+                open.push((client.ip(), tasks.spawn(serve_stream(stream, Arc::clone(&known)))));
+                if open.len() > limit {
+                    evict(&mut open);
+                }
             }
             Err(error) => {
                 tracing::debug!(%error, "DNS listener");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
+    }
+}
+
+/// Closes the oldest connection of the client that has the most.
+fn evict(open: &mut Vec<(IpAddr, AbortHandle)>) {
+    let mut counts: HashMap<IpAddr, usize> = HashMap::new();
+    for (client, _) in open.iter() {
+        *counts.entry(*client).or_default() += 1;
+    }
+    let most = counts.values().max();
+    if let Some(index) = open.iter().position(|(client, _)| counts.get(client) == most) {
+        let (client, task) = open.remove(index);
+        tracing::debug!(%client, "too many DNS connections; closing the oldest of this client");
+        task.abort();
     }
 }
 
@@ -138,5 +161,41 @@ async fn serve_stream(mut stream: TcpStream, known: Arc<Known>) {
         let Ok(Ok(())) = timeout(IDLE, write_message(&mut stream, &bytes)).await else {
             return;
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use tokio::net::TcpSocket;
+
+    async fn connect(client: [u8; 4], server: SocketAddr) -> TcpStream {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind((client, 0).into()).unwrap();
+        socket.connect(server).await.unwrap()
+    }
+
+    /// A header without a question gets FORMERR.
+    async fn is_served(stream: &mut TcpStream) -> bool {
+        write_message(stream, &[0; 12]).await.is_ok() && read_message(stream).await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn a_client_with_many_connections_displaces_only_its_own() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = listener.local_addr().unwrap();
+        tokio::spawn(accept_connections(listener, Arc::default(), 4));
+        let (modest, greedy) = ([127, 0, 0, 2], [127, 0, 0, 3]);
+        let mut oldest = connect(modest, server).await;
+        let mut held = Vec::new();
+        for _ in 0..8 {
+            let mut stream = connect(greedy, server).await;
+            assert!(is_served(&mut stream).await);
+            held.push(stream);
+        }
+        let mut newest = connect(modest, server).await;
+        assert!(is_served(&mut newest).await && is_served(&mut oldest).await);
+        assert!(!is_served(&mut held[0]).await, "the limit holds");
     }
 }
