@@ -284,7 +284,7 @@ impl Network for LinuxNetwork {
             ips.push(ip);
         }
         // Before there is an interface by which a packet could come.
-        let made = match self.isolate(&pod.uid, &ips).await {
+        let made = match self.isolate_new(&pod.uid, &ips).await {
             Ok(()) => pods::make(conn, &self.namespace, &self.prefix, pod, &ips, &uplink).await,
             failed => failed,
         };

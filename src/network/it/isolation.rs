@@ -2,12 +2,12 @@
 
 use crate::lab::{Lab, Netns, Pod, program, service};
 use crate::life::nft;
-use crate::traffic::{ask, connect, greeting, tcp_server, try_ask, udp_ask, udp_client, udp_server};
+use crate::traffic::{PATIENCE, ask, connect, greeting, tcp_server, try_ask, udp_ask, udp_client, udp_server};
 use futures::future::join_all;
 use raftsman_network::border::policy::{Addresses, Allow, Isolation, Member, Peer, Policies, Ports};
-use raftsman_network::border::{Network, Protocol};
+use raftsman_network::border::{Network, PodInterface, Protocol};
 use std::io::{Read, Write};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -234,6 +234,36 @@ async fn nothing_opens_before_a_pod_is_attached_nor_when_the_agent_begins_again(
     network.detach(&old.uid).await.unwrap();
     network.teardown().await.unwrap();
     assert!(nft(&lab.hosts[0]).is_none_or(|rules| !rules.contains("raftsman-policies")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_does_not_inherit_the_flows_of_its_address() {
+    let lab = Lab::new(1).await;
+    let (old, peer) = (lab.pod(0, "old").await, lab.pod(0, "peer").await);
+    let network = &lab.hosts[0].network;
+    let closed = Isolation { ingress: Some(Vec::new()), egress: Some(Vec::new()) };
+    let pods = vec![("uid-of-new".to_owned(), Some(Arc::new(closed)))];
+    network.set_policies(Policies { all: true, pods, ..Policies::default() }).await.unwrap();
+    let to_peer = SocketAddr::from((peer.ip, 53));
+    let client_in = |netns: &Netns| {
+        let socket = netns.run(|| UdpSocket::bind("0.0.0.0:4000").unwrap());
+        socket.connect(to_peer).unwrap();
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket
+    };
+    udp_server(&old.netns, "old", 53);
+    udp_server(&peer.netns, "peer", 53);
+    let inbound = udp_client(&peer.netns, &format!("{}:53", old.ip));
+    assert_eq!(udp_ask(&inbound).unwrap(), "old");
+    assert_eq!(udp_ask(&client_in(&old.netns)).unwrap(), "peer");
+
+    network.detach(&old.uid).await.unwrap();
+    let (new, ip) = (lab.bare("new"), IpAddr::from(old.ip));
+    let interface = PodInterface { uid: "uid-of-new".to_owned(), netns: new.path().to_owned(), previous: vec![ip] };
+    assert_eq!(network.attach(&interface).await.unwrap(), [ip]);
+    udp_server(&new, "new", 53);
+    assert!(udp_ask(&inbound).is_err(), "ingress is denied");
+    assert!(udp_ask(&client_in(&new)).is_err(), "egress is denied");
 }
 
 #[tokio::test(flavor = "multi_thread")]

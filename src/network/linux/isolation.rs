@@ -13,6 +13,13 @@ impl LinuxNetwork {
         self.with_policies(move |tables| tables.attach(&uid, &ips)).await
     }
 
+    /// Like [`Self::isolate`], for a pod that has no interface yet, and so no connections of its own.
+    pub(super) async fn isolate_new(&self, uid: &str, ips: &[IpAddr]) -> Result<(), NetworkError> {
+        self.isolate(uid, ips).await?;
+        let ips = ips.to_vec();
+        self.with_policies(move |tables| tables.delete_inherited_flows(&ips)).await
+    }
+
     /// The pod has no addresses any more.
     pub(super) async fn release(&self, uid: &str) -> Result<(), NetworkError> {
         let uid = uid.to_owned();

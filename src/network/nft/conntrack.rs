@@ -1,6 +1,6 @@
 //! Connection tracking entries over ctnetlink: the kernel gives those to certain destinations, and of these some are deleted.
 
-use crate::border::octets;
+use crate::border::{IpFamily, octets};
 use crate::nft::attr::{Attrs, attribute};
 use crate::nft::error::NftError;
 use crate::nft::socket::{Family, NftSocket};
@@ -84,23 +84,47 @@ pub fn delete_flows(
         socket.dump(family, GET, filter, "list tracked connections", |_, body| {
             looked_at += 1;
             if flow(body).is_some_and(|flow| stale(&flow)) {
-                let mut attrs = Attrs::default();
-                for kind in [TUPLE_ORIG, ID, ZONE] {
-                    if let Some(value) = attribute(body, kind) {
-                        attrs.bytes(if kind == TUPLE_ORIG { kind | NESTED } else { kind }, value);
-                    }
-                }
-                found.push(attrs);
+                found.push(entry_key(body));
             }
         })?;
     }
-    for attrs in &found {
+    delete_entries(socket, family, &found)?;
+    Ok(looked_at)
+}
+
+/// Deletes every entry, of any protocol, that has `ip` at one end before or after NAT. Reads the whole table.
+pub fn delete_flows_of(socket: &mut NftSocket, ip: IpAddr) -> Result<(), NftError> {
+    let family = IpFamily::of(ip).into();
+    let mut found = Vec::new();
+    socket.dump(family, GET, &Attrs::default(), "list tracked connections", |_, body| {
+        // The source of the reply is the destination after DNAT.
+        let source = |tuple| address(attribute(body, tuple)?, 1, 3);
+        if source(TUPLE_ORIG).is_some_and(|client| client == ip || source(TUPLE_REPLY) == Some(ip)) {
+            found.push(entry_key(body));
+        }
+    })?;
+    delete_entries(socket, family, &found)
+}
+
+/// What identifies an entry in a deletion. The entry must have an original tuple: without one the kernel flushes the table.
+fn entry_key(body: &[u8]) -> Attrs {
+    let mut attrs = Attrs::default();
+    for kind in [TUPLE_ORIG, ID, ZONE] {
+        if let Some(value) = attribute(body, kind) {
+            attrs.bytes(if kind == TUPLE_ORIG { kind | NESTED } else { kind }, value);
+        }
+    }
+    attrs
+}
+
+fn delete_entries(socket: &mut NftSocket, family: Family, keys: &[Attrs]) -> Result<(), NftError> {
+    for attrs in keys {
         match socket.request(family, DELETE, attrs, "delete a tracked connection") {
             Err(error) if error.errno() != Some(libc::ENOENT) => return Err(error),
             _ => {}
         }
     }
-    Ok(looked_at)
+    Ok(())
 }
 
 fn filter(to: Option<&Destination>, which: Flows) -> Attrs {

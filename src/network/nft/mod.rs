@@ -12,7 +12,7 @@ mod socket;
 mod table;
 
 pub use attr::{Attrs, attribute, attributes};
-pub use conntrack::{Destination, Flow, Flows, delete_flows};
+pub use conntrack::{Destination, Flow, Flows, delete_flows, delete_flows_of};
 pub use error::NftError;
 pub use events::{TcpEvent, TcpEvents, established};
 pub use expr::{Expr, Header, MetaKey, Verdict, reg};

@@ -2,7 +2,7 @@
 
 use crate::border::policy::Policies;
 use crate::border::{IpFamily, NetworkError};
-use crate::nft::{Attrs, NftError, NftSocket, Op, attribute, attributes};
+use crate::nft::{Attrs, NftError, NftSocket, Op, attribute, attributes, delete_flows_of};
 use crate::policy::board::Board;
 use crate::policy::encode::{BASE_RULES, base, gates, transaction};
 use crate::policy::model::{Direction, Step};
@@ -50,6 +50,26 @@ impl PolicyTable {
     pub fn attach(&mut self, uid: &str, ips: &[IpAddr]) -> Result<(), NetworkError> {
         let step = self.board.attach(uid, ips);
         self.follow(&step)
+    }
+
+    /// Deletes the conntrack entries that earlier pods left at a new pod's addresses: established flows bypass the policies.
+    pub fn delete_inherited_flows(&mut self, ips: &[IpAddr]) -> Result<(), NetworkError> {
+        // The kernel takes milliseconds to walk even an empty table, and without an isolated pod there is nothing to bypass.
+        if self.told && self.board.is_open() {
+            return Ok(());
+        }
+        let Some(&ip) = ips.iter().find(|ip| IpFamily::of(**ip) == self.family) else { return Ok(()) };
+        match delete_flows_of(&mut self.socket, ip) {
+            // A kernel without ctnetlink, on which no pod could ever start otherwise.
+            Err(error) if matches!(error.errno(), Some(libc::EINVAL | libc::EOPNOTSUPP)) => {
+                tracing::warn!(%ip, %error, "a new pod may inherit connections of an earlier one; load the kernel module nf_conntrack_netlink");
+                Ok(())
+            }
+            deleted => deleted.map_err(|error| NetworkError::Kernel {
+                what: format!("delete the conntrack entries of pod address {ip}"),
+                reason: error.to_string(),
+            }),
+        }
     }
 
     /// The pod has no addresses any more.

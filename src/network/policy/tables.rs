@@ -26,6 +26,11 @@ impl PolicyTables {
         self.each(|table| table.attach(uid, ips))
     }
 
+    /// Deletes the conntrack entries that earlier pods left at a new pod's addresses.
+    pub fn delete_inherited_flows(&mut self, ips: &[IpAddr]) -> Result<(), NetworkError> {
+        self.each(|table| table.delete_inherited_flows(ips))
+    }
+
     /// The pod has no addresses any more.
     pub fn detach(&mut self, uid: &str) -> Result<(), NetworkError> {
         self.each(|table| table.detach(uid))
