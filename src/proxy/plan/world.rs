@@ -70,6 +70,8 @@ pub struct World {
     pub certificates: Objects<Certificate>,
     /// EndpointSlices by their Services.
     pub slices: BTreeMap<Name, BTreeMap<Name, Arc<EndpointSlice>>>,
+    /// The Service under which each EndpointSlice is kept in `slices`.
+    pub slice_services: BTreeMap<Name, Name>,
 }
 
 /// Which of the cluster's objects are this proxy's, and where it is reached.

@@ -92,6 +92,26 @@ fn service_of(slice: &Value) -> Option<Name> {
     Some(Name::new(slice["metadata"]["namespace"].as_str()?, service))
 }
 
+/// Returns the Service that gained it.
+fn insert_slice(world: &mut World, slice: Value) -> Option<Name> {
+    let service = service_of(&slice)?;
+    let (name, slice) = read::<EndpointSlice>(slice)?;
+    world.slice_services.insert(name.clone(), service.clone());
+    world.slices.entry(service.clone()).or_default().insert(name, Arc::new(slice));
+    Some(service)
+}
+
+/// Returns the Service that lost it.
+fn remove_slice(world: &mut World, name: &Name) -> Option<Name> {
+    let service = world.slice_services.remove(name)?;
+    let slices = world.slices.get_mut(&service)?;
+    slices.remove(name);
+    if slices.is_empty() {
+        world.slices.remove(&service);
+    }
+    Some(service)
+}
+
 impl Cluster {
     /// Of which nothing is known yet.
     pub fn new(settings: Settings, shared: Arc<Shared>) -> Self {
@@ -107,32 +127,19 @@ impl Cluster {
     /// Takes in a change of pods, which needs no plan: those behind the Services concerned are set at once.
     pub fn apply_slices(&self, change: Change) {
         let mut world = self.world.lock();
-        let mut concerned = BTreeSet::new();
-        let mut insert = |world: &mut World, slice: Value| {
-            let Some(service) = service_of(&slice) else { return };
-            if let Some((name, slice)) = read::<EndpointSlice>(slice) {
-                world.slices.entry(service.clone()).or_default().insert(name, Arc::new(slice));
-            }
-            concerned.insert(service);
-        };
+        let mut concerned: BTreeSet<Name> = BTreeSet::new();
         match change {
             Change::All(all) => {
-                let before = std::mem::take(&mut world.slices);
-                all.into_iter().for_each(|slice| insert(&mut world, slice));
-                concerned.extend(before.into_keys());
+                concerned.extend(std::mem::take(&mut world.slices).into_keys());
+                world.slice_services.clear();
+                concerned.extend(all.into_iter().filter_map(|slice| insert_slice(&mut world, slice)));
             }
-            Change::Put(slice) => insert(&mut world, slice),
-            Change::Gone(slice) => {
-                if let Some(service) = service_of(&slice) {
-                    if let Some(slices) = world.slices.get_mut(&service) {
-                        slices.remove(&name_of(&slice));
-                        if slices.is_empty() {
-                            world.slices.remove(&service);
-                        }
-                    }
-                    concerned.insert(service);
-                }
+            Change::Put(slice) => {
+                // Its label may have named another Service before.
+                concerned.extend(remove_slice(&mut world, &name_of(&slice)));
+                concerned.extend(insert_slice(&mut world, slice));
             }
+            Change::Gone(slice) => concerned.extend(remove_slice(&mut world, &name_of(&slice))),
         }
         let live = self.shared.live();
         for pool in concerned.iter().flat_map(|service| live.pools_of(service)) {
@@ -146,5 +153,40 @@ impl Cluster {
         let Plan { table, statuses, warnings } = Plan::of(&world, &self.settings, jiff::Timestamp::now());
         self.shared.replace(table, |pool| pool.set(&endpoints(&world, pool.backend())));
         (statuses, warnings)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use crate::plan::testing::{GIVEN, world};
+    use crate::serve::{AccessLog, Log};
+    use serde_json::json;
+
+    #[test]
+    fn a_slice_leaves_its_service_when_its_label_changes() {
+        let shared = Arc::new(Shared::new(Log::start(AccessLog::Off, 1).unwrap(), false, 1));
+        let cluster = Cluster::new(Settings::default(), Arc::clone(&shared));
+        let ingress = "kind: Ingress\nmetadata: { name: a, namespace: default }\n\
+                       spec: { defaultBackend: { service: { name: web, port: { number: 1 } } } }";
+        cluster.apply(|known| *known = world(&format!("{GIVEN}{ingress}")));
+        cluster.plan();
+        let has_endpoint = || shared.live().pool(0).unwrap().pick(&[], shared.clock).is_some();
+        let slice = |labels: Value| {
+            json!({
+                "metadata": { "name": "web-1", "namespace": "default", "labels": labels },
+                "addressType": "IPv4",
+                "ports": [{ "name": "one", "port": 8080 }],
+                "endpoints": [{ "addresses": ["192.0.2.7"] }],
+            })
+        };
+        let of = |service: &str| slice(json!({ "kubernetes.io/service-name": service }));
+        for change in [Change::Put(of("other")), Change::Put(slice(json!({}))), Change::Gone(of("web"))] {
+            cluster.apply_slices(Change::Put(of("web")));
+            assert!(has_endpoint());
+            cluster.apply_slices(change);
+            assert!(!has_endpoint());
+        }
     }
 }
