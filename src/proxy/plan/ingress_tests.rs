@@ -188,3 +188,38 @@ spec: { ingressClassName: other, defaultBackend: { service: { name: gone, port: 
         );
     }
 }
+
+#[test]
+fn a_host_shared_across_namespaces_is_served_and_reported() {
+    let second = |namespace: &str, port: u16| {
+        let backend = format!("{{ service: {{ name: web, port: {{ number: {port} }} }} }}");
+        let path = format!("{{ path: /new, pathType: Prefix, backend: {backend} }}");
+        planned(&format!(
+            "{SHOP}---\nkind: Ingress\nmetadata: {{ name: new, namespace: {namespace} }}\n\
+             spec: {{ rules: [{{ host: shop.example.com, http: {{ paths: [{path}] }} }}] }}"
+        ))
+    };
+    let reported = |plan: &crate::plan::Plan| -> Vec<String> {
+        let shared = plan.warnings.iter().filter(|warning| warning.reason == "HostSharedAcrossNamespaces");
+        shared.map(|warning| format!("{}: {}", warning.ingress, warning.message.split(". ").next().unwrap())).collect()
+    };
+    assert!(reported(&second("default", 2)).is_empty(), "cert-manager does that");
+    let plan = second("shop", 11);
+    assert_eq!(ask(&plan, "shop.example.com/new"), "11");
+    let expected = [
+        "shop/new: Host shop.example.com is also used by Ingress default/shop",
+        "default/shop: Host shop.example.com is also used by Ingress shop/new",
+    ];
+    assert_eq!(reported(&plan), expected);
+    let route = "---
+kind: Gateway
+metadata: { name: gate, namespace: shop }
+spec: { gatewayClassName: ours, listeners: [{ name: http, port: 80, protocol: HTTP }] }
+---
+kind: HTTPRoute
+metadata: { name: new, namespace: shop }
+spec: { parentRefs: [{ name: gate }], hostnames: [shop.example.com], rules: [{ backendRefs: [{ name: web, port: 11 }] }] }
+";
+    let expected = ["default/shop: Host shop.example.com is also used by HTTPRoute shop/new"];
+    assert_eq!(reported(&planned(&format!("{SHOP}{route}"))), expected);
+}

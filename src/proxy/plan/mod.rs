@@ -13,6 +13,7 @@ pub mod matching;
 pub mod normalize;
 pub mod paths;
 pub mod route;
+mod shared_hosts;
 pub mod status;
 pub mod table;
 pub mod world;
@@ -52,7 +53,7 @@ impl Plan {
     /// Of the objects as they are now.
     pub fn of(world: &World, settings: &Settings, now: jiff::Timestamp) -> Self {
         let mut draft = Draft::default();
-        let warnings = ingress::plan(world, settings, &mut draft);
+        let mut warnings = ingress::plan(world, settings, &mut draft);
         let service = settings.service.as_ref().and_then(|service| world.services.get(service));
         let addresses = service.map(|service| status::addresses(service)).unwrap_or_default();
         let mut gateways = gateway::find(world, settings, &addresses);
@@ -65,8 +66,9 @@ impl Plan {
         let classes = classes.filter(|class| class.spec.controller_name == settings.gateway_controller);
         statuses.extend(classes.map(|class| class_status(class, now)));
         statuses.retain(|change| is_news(world, change));
+        let ingresses = ingress::served(world, settings);
+        warnings.extend(shared_hosts::warnings(&ingresses, &draft));
         if !addresses.is_empty() {
-            let ingresses = ingress::served(world, settings);
             statuses.extend(ingresses.into_iter().filter_map(|(name, found)| ingress_status(name, found, &addresses)));
         }
         Self { table: draft.finish(), statuses, warnings }

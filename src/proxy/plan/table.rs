@@ -136,6 +136,11 @@ impl Draft {
         self.entries.push(entry);
     }
 
+    /// The hosts that HTTPRoutes have rules for, with the route's name. Pairs repeat.
+    pub fn route_hosts(&self) -> impl Iterator<Item = (&HostPattern, &Name)> {
+        self.entries.iter().filter(|entry| entry.rule.gateway.is_some()).map(|entry| (&entry.host, &entry.rank.name))
+    }
+
     /// A certificate for hosts of a port. The first one stays, and is also for clients that name no host.
     pub fn certificate(&mut self, port: u16, host: &HostPattern, key: &Arc<CertifiedKey>) {
         let port = self.table.ports.entry(port).or_default();

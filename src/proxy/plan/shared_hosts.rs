@@ -1,0 +1,79 @@
+//! Warnings about hosts that objects of several namespaces use.
+//!
+//! Their rules are merged all the same. Age is no proof of ownership, because an old Ingress can be edited to name any host: giving
+//! the host to the oldest one would let it take all of it. So both sides are told, and an admission policy has to decide.
+
+use crate::plan::Warning;
+use crate::plan::hosts::HostPattern;
+use crate::plan::table::Draft;
+use crate::plan::world::Name;
+use k8s_openapi::api::networking::v1::Ingress;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+const REASON: &str = "HostSharedAcrossNamespaces";
+/// Objects named in one message.
+const MAX_NAMED: usize = 3;
+
+/// `ingresses` are those served here, the oldest first. `draft` has the rules of all HTTPRoutes.
+pub fn warnings(ingresses: &[(&Name, &Arc<Ingress>)], draft: &Draft) -> Vec<Warning> {
+    let mut by_host: BTreeMap<HostPattern, Vec<(&Name, &Arc<Ingress>)>> = BTreeMap::new();
+    for &(name, ingress) in ingresses {
+        for host in hosts(ingress) {
+            by_host.entry(host).or_default().push((name, ingress));
+        }
+    }
+    let mut routes: BTreeMap<&HostPattern, BTreeSet<&Name>> = BTreeMap::new();
+    for (host, route) in draft.route_hosts() {
+        routes.entry(host).or_default().insert(route);
+    }
+    let mut warnings = Vec::new();
+    for (pattern, users) in &by_host {
+        let host = match pattern {
+            HostPattern::Any => continue,
+            HostPattern::Below(domain) => format!("*.{domain}"),
+            HostPattern::Exact(host) => host.clone(),
+        };
+        let Some(&(oldest, oldest_ingress)) = users.first() else { continue };
+        let mut warn = |name: &Name, ingress: &Ingress, others: String| {
+            let message = format!(
+                "Host {host} is also used by {others}. The rules of all namespaces are merged, so each can take requests of the \
+                 others. If that is not intended, tie the host to one namespace with a ValidatingAdmissionPolicy"
+            );
+            warnings.push(Warning {
+                ingress: name.clone(),
+                uid: ingress.metadata.uid.clone(),
+                reason: REASON,
+                message,
+            });
+        };
+        let mut others = Vec::new();
+        // The newest first, so that each newcomer is named.
+        for &(name, ingress) in users.iter().rev().filter(|(name, _)| name.namespace != oldest.namespace) {
+            warn(name, ingress, format!("Ingress {oldest}"));
+            others.push(format!("Ingress {name}"));
+        }
+        let routes = routes.get(pattern).into_iter().flatten().filter(|name| name.namespace != oldest.namespace);
+        others.extend(routes.map(|name| format!("HTTPRoute {name}")));
+        if !others.is_empty() {
+            warn(oldest, oldest_ingress, summarize(others));
+        }
+    }
+    warnings
+}
+
+/// Those of its rules and of its certificates.
+fn hosts(ingress: &Ingress) -> BTreeSet<HostPattern> {
+    let Some(spec) = &ingress.spec else { return BTreeSet::new() };
+    let of_rules = spec.rules.iter().flatten().filter_map(|rule| rule.host.as_ref());
+    let of_certificates = spec.tls.iter().flatten().flat_map(|tls| tls.hosts.iter().flatten());
+    of_rules.chain(of_certificates).map(|host| HostPattern::parse(host)).collect()
+}
+
+fn summarize(mut objects: Vec<String>) -> String {
+    if objects.len() > MAX_NAMED {
+        let more = objects.split_off(MAX_NAMED).len();
+        objects.push(format!("and {more} more"));
+    }
+    objects.join(", ")
+}
