@@ -1,7 +1,9 @@
 //! Annotations of other ingress controllers. None is implemented here, so each is reported, and those that restrict access close
 //! their Ingress: serving it without them would open it to everybody.
 
+use regex::Regex;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 /// Annotation prefixes of well-known controllers. Subdomains count: `ingress.kubernetes.io` covers those of ingress-nginx, Traefik,
 /// AWS's ALB and Azure's Application Gateway.
@@ -65,6 +67,13 @@ const HARMLESS: [&str; 9] = [
 ];
 /// Words of nginx and HAProxy configuration that turn clients away.
 const SNIPPET_WORDS: [&str; 7] = ["deny", "allow", "auth", "internal", "reject", "limit_except", "ssl_verify_client"];
+/// Comment lines, and one-line directives that only set a header: their words mean nothing (`X-Frame-Options DENY`).
+static INERT_TEXT: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let comment = r"^[ \t]*#.*$";
+    let nginx = r#"\b(?:add_header|more_set_headers|proxy_set_header)(?:[ \t]+(?:"[^"\\\n]*"|'[^'\\\n]*'|[^\s;"'\\]+))+[ \t]*;"#;
+    let haproxy = r"^[ \t]*http-response[ \t]+(?:set|add)-header[ \t].*$";
+    Regex::new(&format!("(?m){comment}|{nginx}|{haproxy}")).ok()
+});
 
 /// The unsupported annotations of one Ingress, by name.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -111,6 +120,8 @@ fn restricts(name: &str, value: &str) -> bool {
 
 /// Most snippets only set headers.
 fn snippet_restricts(snippet: &str) -> bool {
+    let stripped = INERT_TEXT.as_ref().map(|inert| inert.replace_all(snippet, " "));
+    let snippet = stripped.as_deref().unwrap_or(snippet);
     // Hyphens stay in words, so `Access-Control-Allow-Origin` is not `allow`.
     let is_separator = |character: char| !character.is_ascii_alphanumeric() && !matches!(character, '_' | '-');
     let words: Vec<&str> = snippet.split(is_separator).filter(|word| !word.is_empty()).collect();
@@ -150,6 +161,12 @@ mod tests {
             (NGINX, "server-snippet", "location /metrics { return 404; }", restricting),
             (NGINX, "proxy-body-size", "8m", ignored),
             (NGINX, "configuration-snippet", "add_header Access-Control-Allow-Origin *;", ignored),
+            (NGINX, "configuration-snippet", "more_set_headers \"X-Frame-Options: DENY\";", ignored),
+            (NGINX, "configuration-snippet", "# allow frames\nadd_header CSP \"a 'self'; b auth.example\";", ignored),
+            (NGINX, "configuration-snippet", "add_header X-Frame-Options DENY; deny all;", restricting),
+            (NGINX, "configuration-snippet", "# don't\nadd_header A it's; deny all; add_header B it's;", restricting),
+            ("haproxy.org/", "backend-config-snippet", "http-response set-header X-Frame-Options DENY", ignored),
+            ("haproxy.org/", "backend-config-snippet", "http-request deny", restricting),
             ("kubernetes.io/", "ingress.allow-http", "false", ignored),
             ("kubernetes.io/", "ingress.class", "raftsman", foreign),
             ("cert-manager.io/", "cluster-issuer", "acme", foreign),
