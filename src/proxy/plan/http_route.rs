@@ -202,7 +202,7 @@ impl Rules<'_> {
             index,
         };
         for Place { port, host, gateway } in self.places {
-            let rule = Rule { when: when.clone(), route, matched: 0, gateway: Some(*gateway) };
+            let rule = Rule { when: when.clone(), route, matched: 0, yields_above: None, gateway: Some(*gateway) };
             self.draft.add(Entry { port: *port, host: host.clone(), path: path.clone(), rank: rank.clone(), rule });
         }
         Ok(())

@@ -102,9 +102,10 @@ impl Planner<'_> {
             let paths = rule.http.iter().flat_map(|http| &http.paths).enumerate();
             for (number, path) in paths {
                 let route = self.route(&path.backend);
-                self.add(host, &path_match(path), route, (index, number), false);
+                self.add(host, &path_match(path), route, (index, number), false, None);
                 if let Some(pattern) = as_nginx_regex(path).filter(|_| self.denied) {
-                    self.add(host, &pattern, route, (index, number), false);
+                    // ingress-nginx tries the longest path first, so `/(.*)` does not cover another Ingress's `/public`.
+                    self.add(host, &pattern, route, (index, number), false, path.path.as_ref().map(String::len));
                 }
             }
         }
@@ -113,7 +114,7 @@ impl Planner<'_> {
             let end = PathMatch::Prefix("/".to_owned());
             // For what these hosts have no path for, and for hosts of nobody.
             for host in hosts.iter().chain([&HostPattern::Any]) {
-                self.add(host, &end, route, (rules.len(), 0), true);
+                self.add(host, &end, route, (rules.len(), 0), true, None);
             }
         }
     }
@@ -147,10 +148,18 @@ impl Planner<'_> {
         })
     }
 
-    fn add(&mut self, host: &HostPattern, path: &PathMatch, route: usize, index: (usize, usize), default: bool) {
+    fn add(
+        &mut self,
+        host: &HostPattern,
+        path: &PathMatch,
+        route: usize,
+        index: (usize, usize),
+        default: bool,
+        yields_above: Option<usize>,
+    ) {
         let rank = Rank {
             default,
-            pattern: Reverse(0),
+            pattern: Reverse(yields_above.unwrap_or(0)),
             method: Reverse(false),
             headers: Reverse(0),
             queries: Reverse(0),
@@ -163,7 +172,7 @@ impl Planner<'_> {
             _ => None,
         };
         let when = Conditions { directly_below, ..Conditions::default() };
-        let rule = Rule { when, route, matched: 0, gateway: None };
+        let rule = Rule { when, route, matched: 0, yields_above, gateway: None };
         for port in self.settings.plain.iter().chain(&self.settings.tls) {
             let (host, path, rank, rule) = (host.clone(), path.clone(), rank.clone(), rule.clone());
             self.draft.add(Entry { port: *port, host, path, rank, rule });

@@ -223,3 +223,31 @@ spec: { parentRefs: [{ name: gate }], hostnames: [shop.example.com], rules: [{ b
     let expected = ["default/shop: Host shop.example.com is also used by HTTPRoute shop/new"];
     assert_eq!(reported(&planned(&format!("{SHOP}{route}"))), expected);
 }
+
+#[test]
+fn a_restricted_pattern_leaves_longer_paths_of_other_ingresses_open() {
+    let plan = planned(
+        "
+kind: Ingress
+metadata: { name: private, namespace: default, annotations: { nginx.ingress.kubernetes.io/auth-type: basic } }
+spec:
+  rules:
+  - host: a.com
+    http:
+      paths:
+      - { path: '/(.*)', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 1 } } } }
+      - { path: '/public/[0-9]+', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 3 } } } }
+---
+kind: Ingress
+metadata: { name: public, namespace: default }
+spec:
+  rules:
+  - host: a.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 2 } } } }
+      - { path: /public, pathType: Prefix, backend: { service: { name: web, port: { number: 2 } } } }
+",
+    );
+    assert_eq!(["a.com/x", "a.com/public/x", "a.com/public/7"].map(|request| ask(&plan, request)), ["1", "2", "3"]);
+}

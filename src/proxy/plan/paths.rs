@@ -26,6 +26,8 @@ pub struct Rule {
     pub route: usize,
     /// Length of the prefix that matched, for routes that replace it.
     pub matched: usize,
+    /// For a pattern: prefixes longer than this go before it. `None`: no prefix does.
+    pub yields_above: Option<usize>,
     /// Number of the Gateway that it belongs to; Ingresses have none.
     pub gateway: Option<usize>,
 }
@@ -81,12 +83,17 @@ impl Paths {
             let found = patterns.matches(asked.path);
             let mut rules = found.iter().filter_map(|index| self.patterns.get(index)).map(|(_, rule)| rule);
             if let Some(rule) = rules.find(holds) {
-                return Some(rule);
+                let longer = |length| self.find_prefix(asked.path, holds).filter(|prefix| prefix.matched > length);
+                return rule.yields_above.and_then(longer).or(Some(rule));
             }
         }
-        let mut prefix = self.longest(asked.path);
+        self.find_prefix(asked.path, holds)
+    }
+
+    fn find_prefix(&self, path: &str, holds: impl Fn(&&Rule) -> bool) -> Option<&Rule> {
+        let mut prefix = self.longest(path);
         loop {
-            if let Some(rule) = self.prefixes.get(prefix).into_iter().flatten().find(holds) {
+            if let Some(rule) = self.prefixes.get(prefix).into_iter().flatten().find(&holds) {
                 return Some(rule);
             }
             if prefix.is_empty() {
@@ -110,7 +117,7 @@ mod tests {
     use http::{HeaderMap, Method};
 
     fn rule(route: usize) -> Rule {
-        Rule { when: Conditions::default(), route, matched: 0, gateway: None }
+        Rule { when: Conditions::default(), route, matched: 0, yields_above: None, gateway: None }
     }
 
     fn find(paths: &Paths, path: &str) -> Option<usize> {
