@@ -25,15 +25,15 @@ pub fn canonical(path: &str) -> Cow<'_, str> {
     result.into()
 }
 
-/// How the most lenient backends read a canonical path: encoded slashes and backslashes separate segments, and `;parameters` do not
-/// count. `None`: as it is.
+/// How the most lenient backends read a canonical path: encoded slashes and backslashes separate segments, and `;parameters` and the
+/// `.` segments that appear this way do not count. `None`: as it is.
 pub fn lenient(path: &str) -> Option<String> {
     if !path.contains(['%', '\\', ';']) {
         return None;
     }
     let separated = path.replace("%2F", "/").replace("%5C", "/").replace('\\', "/");
-    let segments: Vec<&str> =
-        separated.split('/').map(|segment| segment.split(';').next().unwrap_or_default()).collect();
+    let segments = separated.split('/').map(|segment| segment.split(';').next().unwrap_or_default());
+    let segments: Vec<&str> = segments.map(|segment| if segment == "." { "" } else { segment }).collect();
     Some(canonical(&segments.join("/")).into_owned()).filter(|lenient| lenient != path)
 }
 

@@ -321,7 +321,17 @@ spec:
 ";
     let pod = Pod::telling().await;
     let proxy = proxy(&format!("{ALL}{restricted}"), &[&pod]);
-    for path in ["/admin", "//admin/", "/%61dmin", "/x/../admin", "/admin%2fx", "/admin;v=1/x", "/OPS/x"] {
+    for path in [
+        "/admin",
+        "//admin/",
+        "/%61dmin",
+        "/x/../admin",
+        "/admin%2fx",
+        "/admin;v=1/x",
+        "/OPS/x",
+        "/.%2fadmin",
+        "/.;/admin",
+    ] {
         assert_eq!(ask(&proxy, Request::get(path), "").await.status(), StatusCode::FORBIDDEN, "{path}");
     }
     for path in ["/x/..%2fadmin", "/x%2F%2e%2e%2Fadmin", "/x/..;/admin", "/x/..%5cadmin"] {
