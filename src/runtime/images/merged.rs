@@ -35,6 +35,11 @@ pub(super) fn is_whiteout(metadata: &Metadata) -> bool {
 
 /// Looks up `path` in `layers`, topmost first, following all links.
 pub(crate) fn resolve(layers: &[PathBuf], path: &Path) -> io::Result<Resolved> {
+    resolve_until(layers, path, &[])
+}
+
+/// Like [`resolve`], but stops at the first of `mount_points` on the way. The rest of the path is then appended unresolved.
+pub(crate) fn resolve_until(layers: &[PathBuf], path: &Path, mount_points: &[PathBuf]) -> io::Result<Resolved> {
     let root: Vec<&Path> = layers.iter().map(PathBuf::as_path).collect();
     let relative = |steps: &[Step<'_>]| steps.iter().map(|step| &step.name).collect::<PathBuf>();
     let mut steps: Vec<Step<'_>> = Vec::new();
@@ -51,8 +56,13 @@ pub(crate) fn resolve(layers: &[PathBuf], path: &Path) -> io::Result<Resolved> {
             Component::ParentDir => drop(steps.pop()),
             Component::CurDir | Component::Prefix(_) => {}
             Component::Normal(name) => {
+                let parent = relative(&steps);
+                let reached = Path::new("/").join(&parent).join(name);
+                if mount_points.contains(&reached) {
+                    return Ok(Resolved { path: reached.join(next), file: None });
+                }
                 let candidates = steps.last().map_or(&root, |step| &step.layers);
-                let step = lookup(candidates, &relative(&steps), name.to_owned())?;
+                let step = lookup(candidates, &parent, name.to_owned())?;
                 match &step.file {
                     Some((link, metadata)) if metadata.is_symlink() => next = fs::read_link(link)?.join(next),
                     _ => steps.push(step),

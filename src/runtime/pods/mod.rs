@@ -17,6 +17,7 @@ mod local;
 mod log_place;
 mod logs;
 pub(crate) mod logview;
+mod mount_guard;
 mod mounts;
 mod nursery;
 mod pidfd;

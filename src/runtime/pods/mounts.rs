@@ -1,6 +1,7 @@
 //! The mounts of a container's OCI specification, in the order in which they are made. Pure.
 
 use crate::border::{Mount, MountPropagation, MountSource};
+use crate::pods::mount_guard::MountGuard;
 use crate::pods::plan::{Inputs, PidNamespace};
 use crate::supervisor::LATE_DEV;
 use serde_json::{Value, json};
@@ -30,6 +31,22 @@ pub(crate) fn normalize(path: &Path) -> PathBuf {
 pub(crate) fn enclosing<'a>(mounts: &'a [Mount], target: &'a Path) -> Option<(&'a Mount, &'a Path)> {
     let below = mounts.iter().filter_map(|mount| Some((mount, target.strip_prefix(normalize(&mount.target)).ok()?)));
     below.filter(|(_, rest)| !rest.as_os_str().is_empty()).min_by_key(|(_, rest)| rest.components().count())
+}
+
+/// Where libcontainer mounts `mount`, which is one of `mounts`.
+pub(crate) fn destination(mounts: &[Mount], mount: &Mount) -> PathBuf {
+    let target = normalize(&mount.target);
+    let replaces_dev = || mounts.iter().any(|other| normalize(&other.target) == Path::new("/dev"));
+    match target.strip_prefix("/dev") {
+        // They move to /dev together.
+        Ok(rest) if replaces_dev() => normalize(&Path::new(LATE_DEV).join(rest)),
+        _ => target.clone(),
+    }
+}
+
+/// The key by which mounts are sorted. Shorter paths come first: mounted later, an outer volume would hide an inner one.
+pub(crate) fn depth(target: &Path) -> usize {
+    normalize(target).components().count()
 }
 
 pub(super) fn mounts(inputs: &Inputs<'_>) -> Vec<Value> {
@@ -68,19 +85,13 @@ pub(super) fn mounts(inputs: &Inputs<'_>) -> Vec<Value> {
             ordered.push((target, mount));
         }
     }
-    let replaces_dev = given(Path::new("/dev"));
     for mount in &container.mounts {
-        let target = normalize(&mount.target);
-        let destination = match target.strip_prefix("/dev") {
-            // They move to /dev together.
-            Ok(rest) if replaces_dev => normalize(&Path::new(LATE_DEV).join(rest)),
-            _ => target.clone(),
-        };
-        ordered.push((target, volume(mount, &destination)));
+        ordered.push((mount.target.clone(), volume(mount, &destination(&container.mounts, mount))));
     }
-    // Shorter paths first: mounted later, an outer volume would hide an inner one.
-    ordered.sort_by_key(|(target, _)| target.components().count());
+    ordered.sort_by_key(|(target, _)| depth(target));
+    mounts.extend(inputs.mount_guard.map(MountGuard::first));
     mounts.extend(ordered.into_iter().map(|(_, mount)| mount));
+    mounts.extend(inputs.mount_guard.map(MountGuard::last));
     mounts
 }
 

@@ -1,6 +1,7 @@
 //! The OCI specification of a container, as a pure function of what is wanted and of the pod's places.
 
 use crate::border::{BlockDevice, ContainerSpec, ImageConfig, MountPropagation, PodSpec, RuntimeError, Security};
+use crate::pods::mount_guard::MountGuard;
 use crate::pods::mounts::{ImageVolume, mounts};
 use crate::pods::users::User;
 use crate::supervisor::protocol::Privileges;
@@ -156,6 +157,8 @@ pub(crate) struct Inputs<'a> {
     pub devices: &'a [HostDevice],
     /// What stays writable of a read-only root.
     pub image_volumes: &'a [ImageVolume],
+    /// Present if a mount point lies inside another mount.
+    pub mount_guard: Option<&'a MountGuard>,
     /// Paths of this host that are masked beside the fixed ones.
     pub masked: &'a [String],
     /// The AppArmor profile that it runs under.

@@ -39,6 +39,7 @@ fn planned_on(
         v1: &["/sys/fs/cgroup/cpu,cpuacct".into(), "/sys/fs/cgroup/memory".into()],
         devices: &devices,
         image_volumes: &[],
+        mount_guard: None,
         masked: &["/sys/devices/system/cpu/cpu0/thermal_throttle".to_owned()],
         app_armor: None,
     })

@@ -2,7 +2,7 @@
 
 use crate::border::{ImageConfig, Mount, MountSource};
 use crate::images::merged;
-use crate::pods::mounts::{ImageVolume, enclosing, normalize};
+use crate::pods::mounts::{ImageVolume, depth, destination, enclosing, normalize};
 use crate::{parts, sys};
 use std::fs::{self, File};
 use std::io;
@@ -13,18 +13,32 @@ pub(crate) const EMPTY_VOLUMES: &str = "volumes";
 const MAX_IMAGE_VOLUMES: usize = 256;
 
 /// Refuses layouts for which libcontainer would follow the image's or a volume's links on the host: it populates `/dev` by path
-/// before it changes the root.
-pub(crate) fn check(layers: &[PathBuf], mounts: &[Mount]) -> io::Result<()> {
-    if merged::resolve(layers, Path::new("/dev"))?.path != Path::new("/dev") {
+/// before it changes the root. Returns whether the start needs a mount guard, because the image alone does not determine
+/// where each volume is mounted.
+pub(crate) fn check(layers: &[PathBuf], mounts: &[Mount]) -> io::Result<bool> {
+    let dev = Path::new("/dev");
+    if merged::resolve(layers, dev)?.path != dev {
         return Err(io::Error::other("the image's /dev is a symbolic link; it must be a directory"));
     }
-    for mount in mounts {
-        let target = normalize(&mount.target);
-        if enclosing(mounts, &target).is_none() && merged::resolve(layers, &target)?.path == Path::new("/") {
-            return Err(io::Error::other(format!("mountPath {:?} is the container's root directory", mount.target)));
+    let mut ordered: Vec<&Mount> = mounts.iter().collect();
+    ordered.sort_by_key(|mount| depth(&mount.target));
+    let mut mounted: Vec<PathBuf> = ["/proc", "/dev", "/sys"].map(PathBuf::from).into();
+    let mut needs_guard = false;
+    for mount in ordered {
+        let path = merged::resolve_until(layers, &destination(mounts, mount), &mounted)?.path;
+        let target = &mount.target;
+        if path == Path::new("/") {
+            return Err(io::Error::other(format!("mountPath {target:?} is the container's root directory")));
         }
+        if path == dev {
+            return Err(io::Error::other(format!("mountPath {target:?} is the image's link to /dev; mount at /dev")));
+        }
+        // `/dev` has no links yet.
+        let in_dev = path.parent() == Some(dev) && path.file_name().is_some();
+        needs_guard |= !in_dev && mounted.iter().any(|outer| path.starts_with(outer) && path != *outer);
+        mounted.push(path);
     }
-    Ok(())
+    Ok(needs_guard)
 }
 
 /// Mounts that keep the image's `VOLUME` directories writable under a read-only root. One that the image has is bound onto itself

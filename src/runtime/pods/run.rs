@@ -5,6 +5,7 @@ use crate::images::{blocking, disk};
 use crate::pods::client::{self, Refused};
 use crate::pods::config::is_plain;
 use crate::pods::local::Inner;
+use crate::pods::mount_guard::{self, MountGuard};
 use crate::pods::plan::{self, HostDevice, Inputs, PidNamespace};
 use crate::pods::status::{self, CONTAINER_FILE, ContainerRecord, Found, PodRecord};
 use crate::pods::users::{self, Accounts};
@@ -54,6 +55,7 @@ pub(crate) async fn start(inner: &Arc<Inner>, uid: &str, spec: &ContainerSpec) -
         }
         Ok(other) => Err(RuntimeError::Transient(format!("{about}: the supervisor answered {other:?}"))),
         Err(Refused::Failed { message, code }) => {
+            let message = mount_guard::explain(&paths.container(&id), message);
             let state = status::never_started(code, message.clone());
             record::write(&paths.container(&id).join(STATE_FILE), &state).map_err(disk(&about))?;
             inner.tell(uid);
@@ -120,7 +122,9 @@ fn describe(
     let message = directory.join(MESSAGE_FILE);
     let devices = if spec.security.privileged { devices(Path::new("/dev"), pod.own_users) } else { Vec::new() };
     let pids = pid_namespace(inner, pod, spec)?;
-    rootfs::check(&layers, &spec.mounts).map_err(disk(&about))?;
+    // A privileged container has the host anyway, and its mounts may propagate there.
+    let needs_guard = rootfs::check(&layers, &spec.mounts).map_err(disk(&about))? && !spec.security.privileged;
+    let guard = needs_guard.then(|| MountGuard::create(&directory)).transpose().map_err(disk(&about))?;
     rootfs::make_nested_mount_points(&spec.mounts, &paths.file("volumes")).map_err(disk(&about))?;
     let root = if pod.own_users { stage::root() } else { directory.join("rootfs") };
     let image_volumes = match spec.security.read_only_root {
@@ -141,6 +145,7 @@ fn describe(
         v1: &inner.hierarchies.v1_mounts(),
         devices: &devices,
         image_volumes: &image_volumes,
+        mount_guard: guard.as_ref(),
         masked: &thermal_throttle_paths(),
         app_armor: app_armor.as_deref(),
     })?;

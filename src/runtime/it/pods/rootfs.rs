@@ -7,6 +7,7 @@ use raftsman_runtime::border::{
 };
 use serde_json::{Value, json};
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
 fn bind(source: &Path, target: &str, read_only: bool) -> Mount {
@@ -71,6 +72,39 @@ async fn volumes_nest_in_any_order_also_in_read_only_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_link_in_a_volume_redirects_no_mount_onto_the_root_or_dev() {
+    let machine = Machine::new().await;
+    let pods = machine.agent().await;
+    let [outer, inner, beside] = ["outer", "inner", "beside"].map(|name| machine.directory.join(name));
+    for directory in [&outer.join("real"), &inner, &beside] {
+        fs::create_dir_all(directory).unwrap();
+    }
+    for (link, target) in [("root", "/"), ("devices", "/dev"), ("alias", "real")] {
+        symlink(target, outer.join(link)).unwrap();
+    }
+    symlink(&beside, inner.join("dev")).unwrap();
+    let image_id = load(&machine, json!({}), &[("via", "/data")]).await;
+    let container = |name: &str, target: &str| ContainerSpec {
+        image_id: image_id.clone(),
+        mounts: vec![bind(&outer, "/data", false), bind(&inner, target, false)],
+        ..machine.shell(name, "ls /data/real")
+    };
+    for (uid, own_users) in [("a", false), ("b", true)] {
+        if own_users && !raftsman_runtime::has_user_namespaces() {
+            continue;
+        }
+        pods.create_pod(&PodSpec { own_users, ..pod(uid) }).await.unwrap();
+        for (name, target) in [("root", "/data/root"), ("devices", "/data/devices"), ("via", "/via/root")] {
+            let error = pods.start_container(uid, &container(name, target)).await.unwrap_err().to_string();
+            assert_eq!([&beside, &inner].map(|it| fs::read_dir(it).unwrap().count()), [0, 1], "{uid} {target}");
+            assert!(error.contains("symbolic link to / or /dev"), "{error}");
+        }
+        // Other links are followed.
+        assert_eq!(output_of(&pods, uid, &container("alias", "/data/alias")).await, "dev\n", "{uid}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_images_volumes_are_writable_under_a_read_only_root() {
     let machine = Machine::new().await;
     let pods = machine.agent().await;
@@ -106,6 +140,7 @@ async fn images_and_mounts_that_cannot_run_wait_with_the_reason() {
         (json!({"User": "4294967295"}), ("x", "y"), "larger than"),
         (json!({}), ("dev", host.to_str().unwrap()), "/dev is a symbolic link"),
         (json!({}), ("data", "/"), "root directory"),
+        (json!({}), ("data", "/dev"), "link to /dev"),
     ] {
         let mut spec = ContainerSpec { image_id: load(&machine, run, &[link]).await, ..machine.shell("main", "true") };
         spec.mounts = vec![bind(&host, "/data", false)];
