@@ -160,6 +160,8 @@ fn settle_mounts(spec: &Spec) -> io::Result<()> {
         let mut place = bound.destination().as_path();
         if place == Path::new(LATE_DEV) {
             mount(Some(place), DEV, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
+            // While it is shared, unmounting it would also unmount the host's /dev/pts and /dev/shm.
+            mount(NONE, place, NONE, MsFlags::MS_PRIVATE | MsFlags::MS_REC, NONE)?;
             umount2(place, MntFlags::MNT_DETACH)?;
             // It stays where the root is read-only.
             let _ = fs::remove_dir(place);

@@ -299,6 +299,36 @@ async fn the_devices_of_the_host_can_be_mounted_and_stay_as_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_bidirectional_dev_keeps_its_submounts_on_the_host() {
+    let machine = Machine::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+    let (dev, pts) = (machine.directory.join("dev"), machine.directory.join("dev/pts"));
+    std::fs::create_dir_all(&pts).unwrap();
+    raftsman_runtime::share_mounts(&dev).unwrap();
+    nix::mount::mount(Some("tmpfs"), &pts, Some("tmpfs"), nix::mount::MsFlags::empty(), None::<&str>).unwrap();
+    std::fs::write(pts.join("file"), "").unwrap();
+    let mut spec = machine.shell("main", "ls /dev/pts");
+    spec.security.privileged = true;
+    spec.mounts = vec![Mount {
+        source: MountSource::Bind(dev.clone()),
+        target: "/dev".into(),
+        read_only: false,
+        all_read_only: false,
+        propagation: MountPropagation::Bidirectional,
+    }];
+    pods.start_container("a", &spec).await.unwrap();
+    exit(&pods, "a", "main").await;
+    let seen = log(&pods, "a", "main", LogOptions::default()).await;
+    pods.remove_pod("a").await.unwrap();
+    let kept = pts.join("file").exists();
+    for place in [&pts, &dev] {
+        raftsman_runtime::unmount(place).unwrap();
+    }
+    assert_eq!((seen.as_str(), kept), ("file\n", true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_process_begins_inside_its_own_root() {
     let machine = Machine::new().await;
     let pods = machine.agent().await;
