@@ -8,18 +8,17 @@
 
 use crate::supervisor::seccomp::{self, Program};
 use crate::supervisor::working_dir;
+use crate::sys;
 use libcontainer::oci_spec::runtime::{LinuxCapabilities, Mount, Spec};
 use libcontainer::syscall::syscall::create_syscall;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
-use nix::fcntl::{OFlag, openat};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sys::stat::Mode;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::ffi::CString;
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::fd::{FromRawFd as _, RawFd};
+use std::os::fd::{AsRawFd, RawFd};
 use std::path::Path;
 
 /// Where devices are.
@@ -110,12 +109,10 @@ impl PodExecutor {
             own_stream(stream, self.owner);
         }
         // With the host's capabilities nothing is written by a path that a pod's own root may have mounted over.
-        let proc = self.users.map(|(_, proc)| proc);
-        let path = if proc.is_some() { "self/oom_score_adj" } else { "/proc/self/oom_score_adj" };
-        if let Ok(file) = openat(proc, path, OFlag::O_WRONLY | OFlag::O_CLOEXEC, Mode::empty()) {
-            // SAFETY: the descriptor was just returned to us.
-            let _ = unsafe { fs::File::from_raw_fd(file) }.write_all(self.oom_score_adj.to_string().as_bytes());
-        }
+        let _ = match self.users {
+            Some((_, proc)) => set_oom_score_adj(&proc, self.oom_score_adj),
+            None => fs::File::open("/proc").and_then(|proc| set_oom_score_adj(&proc, self.oom_score_adj)),
+        };
         if let Some((users, _)) = self.users {
             // SAFETY: plain integers; the descriptor is open.
             nix::errno::Errno::result(unsafe { libc::setns(users, libc::CLONE_NEWUSER) })
@@ -148,6 +145,12 @@ impl PodExecutor {
         }
         Ok(())
     }
+}
+
+/// Runs with all capabilities, so it must not follow the links of a volume that is mounted at or below `/proc`.
+fn set_oom_score_adj(proc: &impl AsRawFd, value: i32) -> io::Result<()> {
+    let file = sys::open_on_mount(proc, Path::new("self/oom_score_adj"), libc::O_WRONLY | libc::O_NONBLOCK)?;
+    fs::File::from(file).write_all(value.to_string().as_bytes())
 }
 
 /// Says of each mount who sees what is mounted there later: libcontainer leaves all of them following the host. One that cannot be
@@ -266,7 +269,24 @@ fn candidates(program: &str, search: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+
+    #[test]
+    fn the_oom_score_is_not_written_through_a_volume_in_proc() {
+        let dir = tempfile::tempdir().unwrap();
+        let (volume, other) = (dir.path().join("self"), dir.path().join("other"));
+        fs::create_dir(&volume).unwrap();
+        fs::write(&other, "kept").unwrap();
+        sys::mount_tmpfs(&volume, "size=64k").unwrap();
+        std::os::unix::fs::symlink(&other, volume.join("oom_score_adj")).unwrap();
+        let written = set_oom_score_adj(&fs::File::open(dir.path()).unwrap(), 1000);
+        sys::detach(&volume).unwrap();
+        assert!(written.is_err());
+        assert_eq!(fs::read_to_string(other).unwrap(), "kept");
+        let current = fs::read_to_string("/proc/self/oom_score_adj").unwrap().trim().parse().unwrap();
+        set_oom_score_adj(&fs::File::open("/proc").unwrap(), current).unwrap();
+    }
 
     #[test]
     fn programs_are_looked_up_in_path_unless_they_have_a_slash() {

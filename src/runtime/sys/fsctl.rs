@@ -103,6 +103,11 @@ pub(crate) fn open_beneath(root: &impl AsRawFd, path: &Path, flags: i32) -> io::
     resolve(root, path, flags, libc::RESOLVE_BENEATH)
 }
 
+/// Opens `path` from `root` without leaving the mount that `root` is on (openat2(2), RESOLVE_NO_XDEV).
+pub(crate) fn open_on_mount(root: &impl AsRawFd, path: &Path, flags: i32) -> io::Result<OwnedFd> {
+    resolve(root, path, flags, libc::RESOLVE_NO_XDEV)
+}
+
 /// The working directory has a path from this process's root (getcwd(2)). The C library's function may find another one.
 pub(crate) fn is_below_root() -> io::Result<bool> {
     let mut path = [0u8; libc::PATH_MAX as usize];

@@ -27,8 +27,8 @@ pub(crate) use clock::{boottime, sleep_until};
 pub use frame::{ask_link, send_frame};
 pub use fsctl::private_directory;
 pub(crate) use fsctl::{
-    by_descriptor, file_lock, get_xattr, is_below_root, open_beneath, open_in_root, set_xattr, sync_file_system,
-    write_atomic, write_passing,
+    by_descriptor, file_lock, get_xattr, is_below_root, open_beneath, open_in_root, open_on_mount, set_xattr,
+    sync_file_system, write_atomic, write_passing,
 };
 pub(crate) use inotify::Inotify;
 #[cfg(test)]
