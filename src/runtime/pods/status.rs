@@ -9,6 +9,7 @@ use crate::pods::pidfd;
 use crate::supervisor::fence::FenceRecord;
 use crate::supervisor::protocol::{CONTAINERS, PROCESS_FILE, Privileges, STATE_FILE, State};
 use crate::supervisor::{Processes, record};
+use crate::sys;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::net::IpAddr;
@@ -149,7 +150,9 @@ impl Found {
             image_id: image.clone(),
             image: self.record.spec.image.clone(),
             limits: self.record.spec.limits.clone(),
-            pid: process.filter(|process| self.is_running() && pidfd::is_alive(*process)).map(|process| process.pid),
+            pid: process
+                .filter(|process| self.is_running() && sys::has_live_thread(process.pid, process.start_time))
+                .map(|process| process.pid),
             phase,
         }
     }

@@ -45,7 +45,8 @@ pub(crate) use page::{Page, wait_while, wake};
 pub(crate) use pipes::{readable, splice};
 pub(crate) use priority::{hurry, real_time};
 pub(crate) use process::{
-    PidFd, Waited, become_subreaper, children, ended_child, kill_pid, session_of, start_time, state_of, wait_child,
+    PidFd, Waited, become_subreaper, children, ended_child, has_live_thread, kill_pid, session_of, start_time,
+    state_of, wait_child,
 };
 pub(crate) use readiness::register;
 pub(crate) use remove::remove_tree;

@@ -80,6 +80,14 @@ pub(crate) fn state_of(pid: i32) -> Option<char> {
     stat_fields(pid)?.first()?.chars().next()
 }
 
+/// Whether a thread of the process still runs. A process whose first thread has exited shows as a zombie while others run on.
+pub(crate) fn has_live_thread(pid: i32, start_time: u64) -> bool {
+    let fields = stat_fields(pid).unwrap_or_default();
+    let field = |index: usize| fields.get(index).map(String::as_str);
+    let (state, threads, started) = (field(0), field(17), field(19));
+    started.and_then(|ticks| ticks.parse().ok()) == Some(start_time) && (state != Some("Z") || threads != Some("1"))
+}
+
 /// The session of a process.
 pub(crate) fn session_of(pid: i32) -> Option<i32> {
     stat_fields(pid)?.get(3)?.parse().ok()
@@ -143,6 +151,7 @@ pub(crate) fn become_subreaper() -> io::Result<()> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+    use nix::sys::wait::{Id, WaitPidFlag, waitid};
 
     #[test]
     fn knows_itself() {
@@ -151,5 +160,39 @@ mod tests {
         assert!(PidFd::open(me, start).is_some());
         assert!(PidFd::open(me, start + 1).is_none());
         assert!(session_of(me).is_some());
+    }
+
+    #[test]
+    fn a_process_outlives_its_first_thread() {
+        extern "C" fn idle(_: *mut libc::c_void) -> libc::c_int {
+            loop {
+                // SAFETY: a system call without pointers that sleeps until the process is killed.
+                unsafe { libc::syscall(libc::SYS_ppoll, 0_usize, 0_usize, 0_usize, 0_usize, 0_usize) };
+            }
+        }
+        let mut stack = vec![0_u128; 4096];
+        let top = stack.as_mut_ptr_range().end.cast();
+        // SAFETY: the child makes only system calls; its second thread runs on the child's copy of `stack`.
+        let pid = unsafe {
+            let pid = libc::fork();
+            if pid == 0 {
+                libc::syscall(libc::SYS_close_range, 0, libc::c_uint::MAX, 0);
+                libc::clone(idle, top, libc::CLONE_VM | libc::CLONE_SIGHAND | libc::CLONE_THREAD, std::ptr::null_mut());
+                libc::syscall(libc::SYS_exit, 0);
+            }
+            pid
+        };
+        assert!(pid > 0);
+        let start = start_time(pid).unwrap();
+        while state_of(pid).unwrap() != 'Z' {
+            std::thread::yield_now();
+        }
+        let alive = has_live_thread(pid, start);
+        kill_pid(pid, libc::SIGKILL);
+        let (child, flags) = (nix::unistd::Pid::from_raw(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT);
+        waitid(Id::Pid(child), flags).unwrap();
+        let zombie = has_live_thread(pid, start);
+        wait_child(pid);
+        assert_eq!((alive, zombie), (true, false));
     }
 }
