@@ -56,6 +56,9 @@ pub(crate) fn image_volumes(
     for declared in &image.volumes {
         // The source is opened on the host, so it must be free of the image's links.
         let merged::Resolved { path: target, file } = merged::resolve(layers, Path::new(declared))?;
+        if target.to_str().is_none() {
+            return Err(io::Error::other(format!("the image's volume {declared:?} links to a name that is not UTF-8")));
+        }
         let relative = target.strip_prefix("/").unwrap_or(&target);
         match file {
             Some((_, metadata)) if metadata.is_dir() => {
@@ -106,4 +109,21 @@ fn make(volume: &Path, relative: &Path, is_file: bool) -> io::Result<()> {
     };
     let parent = parts::open_part(volume, parent)?;
     File::create_new(sys::by_descriptor(&parent).join(name)).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt as _;
+
+    #[test]
+    fn an_image_volume_that_json_cannot_name_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink(OsStr::from_bytes(b"caf\xe9"), dir.path().join("data")).unwrap();
+        let image = ImageConfig { volumes: vec!["/data".to_owned()], ..ImageConfig::default() };
+        let error = image_volumes(&image, &[dir.path().to_owned()], dir.path(), dir.path()).unwrap_err();
+        assert!(error.to_string().contains("not UTF-8"), "{error}");
+    }
 }
