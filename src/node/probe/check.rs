@@ -75,7 +75,8 @@ async fn address(host: Option<&str>, pod_ip: Option<IpAddr>, port: u16) -> Resul
 
 async fn exec(pods: &dyn Pods, uid: &str, container: &str, command: &[String]) -> Outcome {
     let (sender, mut output) = mpsc::channel::<Bytes>(16);
-    let request = ExecRequest { container: container.to_owned(), command: command.to_vec(), tty: false };
+    let request =
+        ExecRequest { container: container.to_owned(), command: command.to_vec(), tty: false, outlives_agent: false };
     let io = AttachIo { stdin: None, stdout: Some(sender.clone()), stderr: Some(sender), resize: None };
     let collect = async move {
         let mut text = Vec::new();

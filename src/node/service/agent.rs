@@ -121,7 +121,8 @@ impl Agent for AgentService {
         }
         let uid = self.uid(start.pod.clone())?;
         let (io, wires) = streams::wires(&start);
-        let request = ExecRequest { container: start.container, command: start.command, tty: start.tty };
+        let request =
+            ExecRequest { container: start.container, command: start.command, tty: start.tty, outlives_agent: true };
         let pods = Arc::clone(&self.pods);
         let work = async move { pods.exec(&uid, request, io).await.map(Some) };
         Ok(Response::new(streams::run(inputs, wires, work)))

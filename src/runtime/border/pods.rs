@@ -65,7 +65,7 @@ pub trait Pods: Send + Sync + 'static {
     async fn remove_pod(&self, uid: &str) -> Result<(), RuntimeError>;
 
     /// Runs a command in a running container. Ends with its exit code. The command outlives the ends of `io`; dropping the
-    /// future kills it.
+    /// future kills it, unless the request sets `outlives_agent`.
     async fn exec(&self, uid: &str, request: ExecRequest, io: AttachIo) -> Result<i32, RuntimeError>;
 
     /// Connects to a running container's standard streams until it ends or `io` is closed. Without a terminal or `stdin_once`, the

@@ -22,6 +22,8 @@ pub struct ExecRequest {
     pub command: Vec<String>,
     /// Give it a terminal.
     pub tty: bool,
+    /// It runs on when the call is dropped or the agent exits, and its output is discarded. Otherwise it is killed then.
+    pub outlives_agent: bool,
 }
 
 /// The caller's ends of the streams. A `None` is a stream that was not asked for. With a terminal, standard error is

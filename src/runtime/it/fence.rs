@@ -151,6 +151,7 @@ async fn a_fenced_pod_runs_while_the_promise_holds_and_goes_on_by_a_word() {
         container: "c".to_owned(),
         command: vec!["true".to_owned()],
         tty: false,
+        outlives_agent: false,
     };
     let refused = pods.exec("a", exec.clone(), kit::NO_IO).await.unwrap_err();
     assert!(refused.to_string().contains("frozen"), "{refused}");

@@ -99,7 +99,7 @@ fn running(inner: &Inner, uid: &str, name: &str) -> Result<Found, RuntimeError> 
     Err(RuntimeError::Invalid(format!("container \"{name}\" of pod {uid} is not running")))
 }
 
-/// Runs a command to its end. Dropping the future kills it.
+/// Runs a command to its end. Dropping the future kills it, unless the request sets `outlives_agent`.
 pub(crate) async fn exec(
     inner: &Arc<Inner>,
     uid: &str,
@@ -137,6 +137,7 @@ pub(crate) async fn exec(
         privileges: record.privileges.clone(),
         cwd: record.cwd.clone(),
         streams: ends.given,
+        outlives_agent: request.outlives_agent,
     };
     client.ask(&Request::Exec(Box::new(start)), &ends.raw()).await.map_err(|error| error.about(&about))?;
     let (mut input, mut output) = (JoinSet::new(), Outputs::new());

@@ -3,6 +3,7 @@
 use crate::supervisor::attach::Attachment;
 use crate::supervisor::protocol::Reply;
 use crate::supervisor::wire::{self, Inbox};
+use std::fs::File;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::net::UnixStream;
 
@@ -13,10 +14,12 @@ pub(crate) enum Role {
     Requests,
     /// Is told of changes.
     Subscriber,
-    /// Waits for a command's end; leaving ends the command.
+    /// Waits for a command's end.
     Exec {
         /// The command's pid, a child that is not reaped yet.
         pid: i32,
+        /// Its outputs, if it outlives the connection; otherwise it is killed when that ends.
+        outputs: Option<Vec<File>>,
     },
     /// Is attached to a container.
     Attached(Attachment),

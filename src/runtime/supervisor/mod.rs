@@ -3,6 +3,7 @@
 //! It is the pod's root: it holds the net, ipc and uts namespaces, creates containers through libcontainer, keeps
 //! their log pipes and terminals, reaps them and records how they ended, and outlives the agent that started it.
 
+mod abandoned;
 mod attach;
 mod capability;
 mod child;

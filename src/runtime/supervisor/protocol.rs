@@ -181,6 +181,9 @@ pub(crate) struct StartExec {
     pub cwd: String,
     /// Which standard streams come as descriptors, in this order: in, out, err. None with a terminal.
     pub streams: [bool; 3],
+    /// The end of the connection does not kill it. Earlier supervisors ignore this.
+    #[serde(default)]
+    pub outlives_agent: bool,
 }
 
 /// From the agent.

@@ -5,6 +5,7 @@ mod requests;
 mod wait;
 
 use crate::cgroup::Hierarchies;
+use crate::supervisor::abandoned::Abandoned;
 use crate::supervisor::attach::Attachment;
 use crate::supervisor::connection::{Connection, Role};
 use crate::supervisor::container::{self, Container};
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::RawFd;
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -56,6 +58,7 @@ enum Token {
     Output(String, usize),
     Input(String),
     Adopted(String),
+    Abandoned(RawFd),
     Promise,
 }
 
@@ -70,6 +73,7 @@ pub(crate) struct Server {
     signals: SignalFd,
     connections: BTreeMap<u64, Connection>,
     next_connection: u64,
+    abandoned: Abandoned,
     containers: BTreeMap<String, Container>,
     fence: Option<Fence>,
     processes: Processes,
@@ -126,6 +130,7 @@ impl Server {
             signals,
             connections: BTreeMap::new(),
             next_connection: 0,
+            abandoned: Abandoned::default(),
             containers,
             fence,
             processes,
@@ -167,6 +172,7 @@ impl Server {
                 // The guard tells by the same signal that it has frozen the pod.
                 self.enforce();
             }
+            Token::Abandoned(fd) => self.abandoned.discard(fd, buffer),
             Token::Promise => self.enforce(),
             Token::Listener => {
                 if let Ok((stream, _)) = self.listener.accept() {
@@ -249,7 +255,7 @@ impl Server {
             let guard = self.fence.as_mut().filter(|fence| !self.ending && fence.guard().pid == ended.pid);
             guard.into_iter().for_each(Fence::guard_ended);
             for connection in self.connections.values_mut() {
-                if matches!(connection.role, Role::Exec { pid } if pid == ended.pid) {
+                if matches!(connection.role, Role::Exec { pid, .. } if pid == ended.pid) {
                     connection.role = Role::Requests;
                     connection.reply(&Reply::Exited { code: ended.code }, &[]);
                 }
@@ -305,9 +311,12 @@ impl Server {
             if let Role::Attached(attachment) = &mut connection.role {
                 attachment.flush();
             }
-            if let (true, Role::Exec { pid }) = (connection.closed, &connection.role) {
-                // Nobody waits for it; it is a child that was not reaped, so the pid is its own.
-                sys::kill_pid(*pid, libc::SIGKILL);
+            if let (true, Role::Exec { pid, outputs }) = (connection.closed, &mut connection.role) {
+                match outputs.take() {
+                    Some(outputs) => self.abandoned.extend(outputs),
+                    // Nobody waits for it; it is a child that was not reaped, so the pid is its own.
+                    None => sys::kill_pid(*pid, libc::SIGKILL),
+                }
             }
         }
         self.connections.retain(|_, connection| !connection.closed);

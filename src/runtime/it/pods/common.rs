@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 pub fn request(container: &str, script: &str, tty: bool) -> ExecRequest {
     let command = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
-    ExecRequest { container: container.to_owned(), command, tty }
+    ExecRequest { container: container.to_owned(), command, tty, outlives_agent: false }
 }
 
 pub async fn collect(mut receiver: mpsc::Receiver<Bytes>) -> String {

@@ -39,7 +39,7 @@ async fn exec_streams_and_terminals() {
     assert_eq!(code.unwrap(), 6);
     assert!(out.contains("/dev/pts/") && out.contains("45 123") && out.contains("got go"), "{out}");
 
-    let missing = ExecRequest { container: "main".to_owned(), command: vec!["nope".to_owned()], tty: false };
+    let missing = ExecRequest { command: vec!["nope".to_owned()], ..request("main", "", false) };
     let error = pods.exec("a", missing, NO_IO).await.unwrap_err().to_string();
     assert!(error.contains("nope") && error.contains("$PATH"), "{error}");
 
@@ -54,6 +54,30 @@ async fn exec_streams_and_terminals() {
             break;
         }
         assert!(Instant::now() < deadline, "{list}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_users_command_outlives_its_agent_and_can_still_write() {
+    let machine = Machine::new().await;
+    let mut pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+    pods.start_container("a", &machine.shell("main", "sleep 1000")).await.unwrap();
+    for tty in [false, true] {
+        let script = format!(
+            "mkdir /{tty}; cd /{tty}; echo $$ >pid; echo started; until [ -e go ]; do sleep 0.05; done; \
+             head -c 300000 /dev/zero && touch finished"
+        );
+        let (stdout, mut out) = mpsc::channel(16);
+        let command = ExecRequest { outlives_agent: true, ..request("main", &script, tty) };
+        tokio::select! {
+            code = pods.exec("a", command, AttachIo { stdout: Some(stdout), ..NO_IO }) => panic!("{code:?}"),
+            started = out.recv() => assert!(started.is_some()),
+        }
+        drop(pods);
+        pods = machine.agent().await;
+        let wait = format!("cd /{tty}; touch go; while kill -0 $(cat pid); do sleep 0.05; done; ls");
+        assert_eq!(output(&pods, "a", request("main", &wait, false)).await.1, "finished\ngo\npid\n", "tty: {tty}");
     }
 }
 

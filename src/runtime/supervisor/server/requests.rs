@@ -8,8 +8,9 @@ use crate::supervisor::executor::StartFailure;
 use crate::supervisor::fence::Fence;
 use crate::supervisor::protocol::{Reply, Request, StartContainer, StartExec};
 use crate::supervisor::stage::Stage;
-use crate::supervisor::{complain, create, exec};
+use crate::supervisor::{abandoned, complain, create, exec};
 use crate::sys;
+use std::fs::File;
 use std::os::fd::{AsRawFd, OwnedFd};
 
 impl Server {
@@ -151,6 +152,8 @@ impl Server {
             }
             return;
         }
+        let pipes = streams[1..].iter().flatten().filter(|_| request.outlives_agent);
+        let mut outputs: Vec<File> = pipes.filter_map(|pipe| abandoned::read_end(pipe).ok()).collect();
         self.busy(true);
         let started = self
             .running(&request.id)
@@ -161,9 +164,10 @@ impl Server {
         };
         match started {
             Ok(started) => {
-                connection.role = Role::Exec { pid: started.pid };
                 let fds: Vec<_> = started.terminal.iter().map(AsRawFd::as_raw_fd).collect();
                 connection.reply(&Reply::Started { pid: started.pid }, &fds);
+                outputs.extend(started.terminal.map(File::from));
+                connection.role = Role::Exec { pid: started.pid, outputs: request.outlives_agent.then_some(outputs) };
             }
             Err(failure) => {
                 connection.reply(&Reply::Failed { message: failure.message, code: failure.code }, &[]);

@@ -4,7 +4,7 @@ use super::{Server, TICK, Token};
 use crate::supervisor::connection::Role;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd};
 
 impl Server {
     /// Waits until something can be done, and says what.
@@ -64,6 +64,10 @@ impl Server {
                 fds.push(PollFd::new(process.as_fd(), PollFlags::POLLIN));
                 tokens.push(Token::Adopted(id.clone()));
             }
+        }
+        for file in self.abandoned.files() {
+            fds.push(PollFd::new(file.as_fd(), PollFlags::POLLIN));
+            tokens.push(Token::Abandoned(file.as_raw_fd()));
         }
         let timeout = if hurry { PollTimeout::try_from(TICK).unwrap_or(PollTimeout::ZERO) } else { PollTimeout::NONE };
         match poll(&mut fds, timeout) {
