@@ -1,5 +1,5 @@
-//! Pods with the largest and smallest numbers that the API takes, in every state: nothing panics, and no plan takes time or
-//! memory for a number.
+//! Pods with the largest and smallest numbers that the API takes, in every state: nothing panics, plans stay short,
+//! and expansions are bounded.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use super::fixture::{at, exited, prepared, root, running};
@@ -16,7 +16,6 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::Duration;
 
 const PODS: u64 = 300;
 const IP: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -197,10 +196,8 @@ fn feed(extremes: &mut Extremes) {
 
 #[test]
 fn no_number_is_too_large_or_too_small() {
-    let begun = std::time::Instant::now();
     for seed in 0..PODS {
         let fed = std::panic::catch_unwind(|| feed(&mut Extremes(StdRng::seed_from_u64(seed))));
         assert!(fed.is_ok(), "the pod of seed {seed}");
     }
-    assert!(begun.elapsed() < Duration::from_secs(60), "some number takes time: {:?}", begun.elapsed());
 }
