@@ -1,7 +1,8 @@
 //! Whether the node takes a pod that was bound to it. A scheduler has looked at this before; who writes `spec.nodeName` has
 //! not. Reasons and words are the kubelet's.
 
-use k8s_openapi::api::core::v1::{Container, Node, Pod, PodSpec};
+use crate::statics::is_static;
+use k8s_openapi::api::core::v1::{Container, Node, Pod, PodSpec, Taint, Toleration};
 use raftsman_api::node_affinity;
 use raftsman_api::pod::{Resources, requests};
 use raftsman_api::quantity::Quantity;
@@ -76,7 +77,23 @@ pub fn admit(pod: &Pod, own: &Claim, others: &[&Claim], node: &Node) -> Result<(
     if own.ports.iter().any(taken) {
         return Err(failed("NodePorts", "node(s) didn't have free ports for the requested pod ports"));
     }
+    // Eviction by the controller comes only after the containers have started. `NoSchedule` binds the scheduler alone.
+    let tolerations = spec.and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
+    let repels = |taint: &Taint| taint.effect == "NoExecute" && !tolerations.iter().any(|one| tolerates(one, taint));
+    if !is_static(pod) && node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).any(repels) {
+        return Err(failed("TaintToleration", "node(s) had taints that the pod didn't tolerate"));
+    }
     Ok(())
+}
+
+fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let covers = |field: Option<&str>, of_taint: &str| field.is_none_or(|text| text.is_empty() || text == of_taint);
+    let covers_value = match toleration.operator.as_deref().unwrap_or_default() {
+        "Exists" => true,
+        "" | "Equal" => toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default(),
+        _ => false,
+    };
+    covers_value && covers(toleration.key.as_deref(), &taint.key) && covers(toleration.effect.as_deref(), &taint.effect)
 }
 
 /// Whether the node has what one of its pods asks for in the place of what it holds.

@@ -84,3 +84,27 @@ fn a_pod_for_another_system_is_not_taken() {
     assert_eq!(answer(&[of("linux")]), "taken");
     assert!(answer(&[of("windows")]).starts_with("PodOSNotSupported: "));
 }
+
+#[test]
+fn a_no_execute_taint_rejects_api_pods_that_do_not_tolerate_it() {
+    let reason = |effect: &str, toleration: Value, source: &str| {
+        let node = json!({"spec": {"taints": [{"key": "k", "value": "v", "effect": effect}]}});
+        let mut pod = pod(json!({"tolerations": [toleration], "containers": []}));
+        pod.metadata.annotations = Some([("kubernetes.io/config.source".to_owned(), source.to_owned())].into());
+        let verdict = admit(&pod, &Claim::of(&pod), &[], &serde_json::from_value(node).unwrap());
+        verdict.err().map(|rejection| rejection.reason)
+    };
+    for (toleration, admitted) in [
+        (json!({"operator": "Exists"}), true),
+        (json!({"key": "k", "value": "v"}), true),
+        (json!({"key": "k", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 5}), true),
+        (json!({"key": "k", "value": "other"}), false),
+        (json!({"key": "other", "operator": "Exists"}), false),
+        (json!({"key": "k", "operator": "Exists", "effect": "NoSchedule"}), false),
+    ] {
+        let expected = (!admitted).then(|| "TaintToleration".to_owned());
+        assert_eq!(reason("NoExecute", toleration.clone(), "api"), expected, "{toleration}");
+    }
+    assert_eq!(reason("NoSchedule", json!({"key": "other"}), "api"), None);
+    assert_eq!(reason("NoExecute", json!({"key": "other"}), "http"), None, "static pods are exempt");
+}

@@ -3,20 +3,17 @@
 use super::signal::Condition;
 use crate::plan::{EVICTED, Rejection};
 use crate::spec::resources;
+use crate::statics::is_static;
 use k8s_openapi::api::core::v1::{Pod, Toleration};
 use raftsman_runtime::border::QosClass;
 
 /// Pods of the system have this priority at least.
 const SYSTEM: i32 = 2_000_000_000;
-/// Annotation of pods that the node has from its own machine.
-const SOURCE: &str = "kubernetes.io/config.source";
 const TAINT: &str = "node.kubernetes.io/memory-pressure";
 
 /// The machine needs it: it stays whatever is short.
 pub fn is_critical(pod: &Pod) -> bool {
-    let own =
-        pod.metadata.annotations.as_ref().is_some_and(|all| all.get(SOURCE).is_some_and(|source| source != "api"));
-    own || pod.spec.as_ref().and_then(|spec| spec.priority).is_some_and(|priority| priority >= SYSTEM)
+    is_static(pod) || pod.spec.as_ref().and_then(|spec| spec.priority).is_some_and(|priority| priority >= SYSTEM)
 }
 
 fn tolerates(toleration: &Toleration) -> bool {

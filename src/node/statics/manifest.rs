@@ -14,6 +14,11 @@ pub const HASH: &str = "kubernetes.io/config.hash";
 pub const MIRROR: &str = "kubernetes.io/config.mirror";
 const SOURCE: &str = "kubernetes.io/config.source";
 
+/// Whether a pod comes from a manifest of this node. [`crate::plan::gather`] overwrites the annotation in pods from the API.
+pub fn is_static(pod: &Pod) -> bool {
+    pod.metadata.annotations.as_ref().and_then(|all| all.get(SOURCE)).is_some_and(|source| source != "api")
+}
+
 /// Where a manifest is from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {

@@ -4,7 +4,7 @@
 mod manifest;
 mod sources;
 
-pub use manifest::MIRROR;
+pub use manifest::{MIRROR, is_static};
 pub use sources::Sources;
 
 #[cfg(test)]
