@@ -1,7 +1,7 @@
 //! Static pods and their mirrors.
 
-use super::{Bench, LIMIT, node};
-use crate::testing::Heard;
+use super::{Bench, LIMIT, deleting, node, pod};
+use crate::testing::{FakeMaster, Heard};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -74,5 +74,59 @@ async fn a_manifest_runs_without_masters_and_is_shown_by_its_mirror() {
     std::fs::remove_file(&file).unwrap();
     while bench.hear(mirror).await.is_some() {}
     assert!(bench.pods.pods.lock().is_empty(), "the mirror went before its pod");
+    agent.stop().await;
+}
+
+fn write_manifest(bench: &Bench) {
+    let directory = bench.dir.path().join("manifests");
+    std::fs::create_dir(&directory).unwrap();
+    std::fs::write(directory.join("own.json"), manifest("app:1")).unwrap();
+}
+
+/// Creates the next mirror that the node asks for, and waits until the node reports it as running.
+async fn create_mirror(bench: &mut Bench, master: &FakeMaster, uid: &str) -> Value {
+    let mut created = bench.hear(|heard| mirror(heard).flatten()).await;
+    created["metadata"]["uid"] = json!(uid);
+    master.put("pods", "default", "own-n1", created.clone());
+    bench.phase(uid, "Running").await;
+    created
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_api_pod_with_the_name_of_a_static_pod_is_rejected() {
+    let mut bench = Bench::new();
+    write_manifest(&bench);
+    let master = bench.master().await;
+    node(&master);
+    let agent = bench.agent(&[&master]);
+    create_mirror(&mut bench, &master, "m1").await;
+    let mut tenant = pod("tenant", json!({}));
+    tenant["metadata"]["name"] = json!("own-n1");
+    master.put("pods", "default", "own-n1", tenant.clone());
+    assert_eq!(bench.phase("tenant", "Failed").await["reason"], "StaticPodNameConflict");
+    master.put("pods", "default", "own-n1", deleting(tenant));
+    bench.hear(|heard| matches!(heard, Heard::Gone(uid) if uid == "tenant").then_some(())).await;
+    master.delete("pods", "default", "own-n1", true);
+    create_mirror(&mut bench, &master, "m2").await;
+    assert_eq!(bench.pods.runs(), 1, "only the static pod ran, and it was never restarted");
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_static_pod_runs_again_after_a_shutdown_has_failed_its_mirror() {
+    let mut bench = Bench::new();
+    write_manifest(&bench);
+    let master = bench.master().await;
+    node(&master);
+    let agent = bench.agent(&[&master]);
+    let mut failed = create_mirror(&mut bench, &master, "m1").await;
+    agent.stop().await;
+    bench.pods.pods.lock().clear();
+    failed["status"] = json!({"phase": "Failed", "reason": "Terminated"});
+    master.put("pods", "default", "own-n1", failed);
+    let agent = bench.agent(&[&master]);
+    bench.hear(|heard| mirror(heard).filter(Option::is_none)).await;
+    master.delete("pods", "default", "own-n1", true);
+    create_mirror(&mut bench, &master, "m2").await;
     agent.stop().await;
 }

@@ -5,6 +5,7 @@ use super::watch::ended;
 use crate::contain::blocking;
 use crate::plan::{Ending, is_final};
 use crate::reconcile::Shared;
+use crate::statics::is_static;
 use crate::stream::Told;
 use crate::time::given;
 use std::process::Command;
@@ -56,7 +57,7 @@ pub async fn leave(shared: &Shared, tell: &mpsc::UnboundedSender<Told>) {
     }
     // A worker reports the final phase only after it has seen the last container end.
     let reported = async {
-        while !shared.world.read().pods().all(|(_, pod)| pod.status.as_ref().is_some_and(is_final)) {
+        while !shared.world.read().pods().all(|(_, pod)| is_static(pod) || pod.status.as_ref().is_some_and(is_final)) {
             sleep(REPORT_CHECK_INTERVAL).await;
         }
         shared.outbox.emptied().await;

@@ -8,6 +8,7 @@ use crate::plan::{Allocation, Claim, Pending, Rejection, Resizing, admit, enlarg
 use crate::pressure::pressed;
 use crate::promise::has_begun;
 use crate::spec::{needs_app_armor, unlisted_sysctl};
+use crate::statics::is_static;
 use crate::stream::Told;
 use crate::world::{Change, Name, World, names, scrubber};
 use jiff::Timestamp;
@@ -30,6 +31,8 @@ const GOING: Duration = Duration::from_secs(5);
 
 struct Handle {
     name: Name,
+    /// The pod is known to come from the API. A static pod of its name does not wait for its grace period.
+    from_api: bool,
     wanted: watch::Sender<Wanted>,
     waker: mpsc::Sender<Wake>,
     task: Id,
@@ -53,6 +56,8 @@ pub struct MainLoop {
     scrubbed: HashMap<String, String>,
     /// Pods that ask for more than there is beside the others, by uid.
     deferred: BTreeSet<String>,
+    /// Every pod of the runtime has a worker, so a pod without one has no containers.
+    pub(super) adopted_all: bool,
 }
 
 /// A row of renewals of which the masters have told everything, while fenced pods that are no longer this node's go.
@@ -84,6 +89,7 @@ impl MainLoop {
                 row: None,
                 scrubbed: HashMap::new(),
                 deferred: BTreeSet::new(),
+                adopted_all: false,
             },
             networking,
         )
@@ -131,9 +137,9 @@ impl MainLoop {
             }
             Told::Statics(pods) => self.statics(pods),
             Told::Synced(row) => {
-                self.tend_mirrors();
                 self.shared.volumes.directories.wake();
                 let going = self.clean().await;
+                self.tend_mirrors();
                 self.row = Some(Row { number: row, going, since: Instant::now() });
                 self.open();
             }
@@ -248,7 +254,7 @@ impl MainLoop {
         match self.workers.get(&uid) {
             Some(_) => self.go_on(&uid, &pod),
             // Two static pods of one name are one after the other: masters see to that for theirs.
-            None if self.shared.world.read().is_static(name) && self.works_on(name) => {}
+            None if is_static(&pod) && self.workers.values().any(|other| other.name == *name && !other.from_api) => {}
             None => {
                 let allocation = if judge { Allocation::of(&pod) } else { Allocation::told(&pod) };
                 let pod = allocation.give(&pod);
@@ -324,6 +330,11 @@ impl MainLoop {
         self.workers.values().any(|handle| handle.name == *name)
     }
 
+    /// The pod with this uid has a worker.
+    pub(super) fn has_worker(&self, uid: &str) -> bool {
+        self.workers.contains_key(uid)
+    }
+
     /// Whether the node takes this pod beside those that it has.
     fn admit(&self, pod: &Pod, claim: &Claim) -> Result<(), Rejection> {
         if *self.shared.leaving.borrow() {
@@ -359,12 +370,13 @@ impl MainLoop {
     }
 
     fn begin(&mut self, uid: String, name: Name, wanted: Wanted, claim: Option<Claim>, rejected: Option<Rejection>) {
+        let from_api = !wanted.orphan && !is_static(&wanted.pod);
         let (sender, receiver) = watch::channel(wanted);
         let (waker, wakes) = mpsc::channel(MAILBOX);
         let worker = Worker::new(Arc::clone(&self.shared), uid.clone(), receiver, rejected, (waker.clone(), wakes));
         let (over, allocation) = (Arc::clone(&worker.over), Allocation::of(&sender.borrow().pod));
         let task = self.tasks.spawn(worker.run()).id();
-        self.workers.insert(uid, Handle { name, wanted: sender, waker, task, claim, allocation, over });
+        self.workers.insert(uid, Handle { name, from_api, wanted: sender, waker, task, claim, allocation, over });
     }
 
     fn ended(&mut self, id: Id) {
@@ -438,6 +450,7 @@ impl MainLoop {
                 self.begin(spec.uid.clone(), name, wanted, None, None);
             }
         }
+        self.adopted_all = true;
         let by_uid: BTreeMap<&str, &Observed> = running.iter().map(|pod| (pod.spec.uid.as_str(), pod)).collect();
         match self.shared.network.attached().await {
             Ok(attached) => {

@@ -1,10 +1,10 @@
 //! What a worker tells the masters.
 
 use super::worker::{Wanted, Worker};
-use crate::plan::{Containers, Kind, Message, PodEvent, comes_and_goes};
+use crate::plan::{Containers, Kind, Message, PodEvent, comes_and_goes, is_final};
 use crate::stream::Outbox;
 use k8s_openapi::api::core::v1::{ContainerStatus, ObjectReference, Pod, PodStatus};
-use raftsman_proto::v1::{EventReport, PodGone, PodReport};
+use raftsman_proto::v1::{EventReport, PodGone, PodMirror, PodReport};
 use std::sync::Arc;
 
 fn text(part: &Option<String>) -> String {
@@ -45,7 +45,19 @@ impl Worker {
     pub(super) fn tell_status(&mut self, wanted: &Wanted, status: PodStatus) {
         let metadata = &wanted.pod.metadata;
         let (namespace, name) = (text(&metadata.namespace), text(&metadata.name));
-        let known = self.shared.world.read().known_as(&(namespace.clone(), name.clone()), &self.uid);
+        let key = (namespace.clone(), name.clone());
+        let known = {
+            let world = self.shared.world.read();
+            if world.has_ended_mirror(&key) && !is_final(&status) {
+                // A final phase is permanent, so the mirror is deleted and the main loop creates another. The lock is held so
+                // that this request cannot replace that one.
+                let (namespace, name) = key;
+                self.shared.outbox.mirror(PodMirror { namespace, name, ..PodMirror::default() });
+                None
+            } else {
+                world.known_as(&key, &self.uid)
+            }
+        };
         let Some(uid) = known else {
             // A static pod is reported on once the masters have its mirror.
             self.memory.status = Some(status);

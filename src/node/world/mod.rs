@@ -283,14 +283,19 @@ impl World {
         vec![Change::Service(service)]
     }
 
-    /// A pod of this node, given by the masters or its own.
+    /// A pod of this node, given by the masters or its own. A static pod takes precedence: no API user may stop it.
     pub fn pod(&self, name: &Name) -> Option<&Arc<Pod>> {
-        self.pods.get(name).or_else(|| self.statics.pod(name))
+        self.statics.pod(name).or_else(|| self.pods.get(name))
+    }
+
+    /// The API pod that cannot run because a static pod has its name.
+    pub fn displaced_pod(&self, name: &Name) -> Option<&Arc<Pod>> {
+        self.pods.get(name).filter(|_| self.is_static(name))
     }
 
     /// All pods of this node.
     pub fn pods(&self) -> impl Iterator<Item = (&Name, &Arc<Pod>)> {
-        self.pods.iter().chain(self.statics.pods().filter(|(name, _)| !self.pods.contains_key(*name)))
+        self.pods.iter().filter(|(name, _)| !self.is_static(name)).chain(self.statics.pods())
     }
 
     /// These are the node's own pods now. Gives those that changed.
@@ -302,7 +307,12 @@ impl World {
 
     /// The pod of this name is the node's own.
     pub fn is_static(&self, name: &Name) -> bool {
-        !self.pods.contains_key(name) && self.statics.pod(name).is_some()
+        self.statics.pod(name).is_some()
+    }
+
+    /// Whether the mirror of this static pod has a final phase that does not bind the pod.
+    pub fn has_ended_mirror(&self, name: &Name) -> bool {
+        self.statics.has_ended_mirror(name)
     }
 
     /// What the API should be told to show of the node's own pod of this name, if it does not show that: the pod, or nothing.

@@ -1,6 +1,7 @@
 //! The node's own pods, and the mirrors by which the API shows them.
 
 use super::Name;
+use crate::plan::is_final;
 use crate::statics::MIRROR;
 use k8s_openapi::api::core::v1::Pod;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,13 +61,20 @@ impl Statics {
         self.mirrors.get(name).filter(|mirror| manifest(mirror) == uid)
     }
 
+    /// A pod that always restarts is not bound by its mirror's final phase, such as the one from the node's last shutdown.
+    pub fn has_ended_mirror(&self, name: &Name) -> bool {
+        let policy = self.declared.get(name).and_then(|pod| pod.spec.as_ref()?.restart_policy.as_deref());
+        let status = self.own_mirror(name).and_then(|mirror| mirror.status.as_ref());
+        policy == Some("Always") && status.is_some_and(is_final)
+    }
+
     fn show(&mut self, name: &Name) {
         let Some(declared) = self.declared.get(name) else {
             self.shown.remove(name);
             return;
         };
         let mut pod = declared.clone();
-        if let Some(mirror) = self.own_mirror(name) {
+        if let Some(mirror) = self.own_mirror(name).filter(|_| !self.has_ended_mirror(name)) {
             pod.status.clone_from(&mirror.status);
             pod.metadata.resource_version.clone_from(&mirror.metadata.resource_version);
         }
