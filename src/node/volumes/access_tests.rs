@@ -5,6 +5,7 @@ use super::volumes_tests::{Mounted, facts, host, pod};
 use super::{bind, set_up};
 use crate::tokens::Issued;
 use crate::world::World;
+use nix::sys::statvfs::{FsFlags, statvfs};
 use parking_lot::RwLock;
 use raftsman_api::value::set;
 use raftsman_api::volumes::LOCAL_PATH;
@@ -102,4 +103,21 @@ fn a_new_sub_path_in_memory_has_the_mode_and_group_that_the_kubelet_gives() {
     let _sub_path = Mounted(mounts[0].source.clone());
     let made = std::fs::metadata(&mounts[0].source).unwrap();
     assert_eq!((made.gid(), made.mode() & 0o7777), (123, 0o3777));
+}
+
+#[test]
+fn a_local_volume_is_mounted_with_its_options() {
+    let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
+    let disk = dir.path().join("disk");
+    std::fs::create_dir_all(disk.join("data")).unwrap();
+    set(&mut binding, "volume.spec.local", json!({"path": disk}));
+    set(&mut binding, "volume.spec.mountOptions", json!(["ro,noexec", "nosuid", "discard"]));
+    let place = Mounted(dir.path().join("pods/a/remote/d"));
+    for _ in 0..2 {
+        assert_eq!(mount(dir.path(), &binding, named_claim(), "a"), Ok(()));
+    }
+    assert!(place.0.join("data").exists());
+    let wanted = FsFlags::ST_RDONLY | FsFlags::ST_NOEXEC | FsFlags::ST_NOSUID;
+    assert!(statvfs(&place.0).unwrap().flags().contains(wanted));
+    std::fs::write(disk.join("file"), "the host's own mount is unchanged").unwrap();
 }

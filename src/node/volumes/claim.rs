@@ -2,39 +2,17 @@
 
 use super::csi::{self, CsiVolume};
 use super::host_path::HostPath;
+use super::local::Local;
 use super::local_path::LocalPath;
 use super::nfs::Nfs;
-use super::{Content, Context, Volume, VolumeError, names};
+use super::{Volume, VolumeError, names};
 use crate::promise::has_begun;
 use crate::tokens::Ask;
 use crate::world::{World, claim_of};
-use k8s_openapi::api::core::v1::{
-    HostPathVolumeSource, LocalVolumeSource, PersistentVolume, PersistentVolumeClaim, Pod, Volume as Declared,
-};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume as Declared};
 use raftsman_api::volumes::{LOCAL_PATH, directory_name, is_bound_to, is_owned_by, is_reachable_from};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
-
-/// `local`: a disk or a directory of the machine that somebody prepared.
-struct Local {
-    source: LocalVolumeSource,
-    /// The pod is given the disk itself.
-    block: bool,
-}
-
-impl Volume for Local {
-    fn set_up(&self, context: &Context, content: &Content) -> Result<PathBuf, VolumeError> {
-        // Unlike a hostPath it must exist: a directory created in its place would put the data on the wrong disk.
-        let kind = if self.block { "BlockDevice" } else { "Directory" };
-        HostPath(HostPathVolumeSource { path: self.source.path.clone(), type_: Some(kind.to_owned()) })
-            .set_up(context, content)
-    }
-
-    fn is_shared(&self, _context: &Context) -> bool {
-        !self.block
-    }
-}
 
 /// Another pod of this node uses the claim's volume already: its files stay as they are.
 pub(super) fn is_in_use(claim: &str, pod: &Pod, world: &World) -> bool {
@@ -125,7 +103,8 @@ pub(super) fn resolve(declared: &Declared, pod: &Pod, world: &World) -> Result<B
         return Ok(Box::new(HostPath(source)));
     }
     if let Some(source) = spec.local {
-        return Ok(Box::new(Local { source, block: spec.volume_mode.as_deref() == Some("Block") }));
+        let block = spec.volume_mode.as_deref() == Some("Block");
+        return Ok(Box::new(Local { path: source.path, block, options: spec.mount_options.unwrap_or_default() }));
     }
     if let Some(source) = spec.nfs {
         return Ok(Box::new(Nfs {

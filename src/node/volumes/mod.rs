@@ -15,6 +15,7 @@ mod git_repo;
 mod host_path;
 mod image;
 mod kubelet;
+mod local;
 mod local_path;
 mod mount_table;
 mod mounts;

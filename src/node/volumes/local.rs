@@ -1,0 +1,106 @@
+//! `local`: a disk or a directory of the machine that an administrator prepared.
+
+use super::host_path::HostPath;
+use super::{Content, Context, Volume, VolumeError};
+use k8s_openapi::api::core::v1::HostPathVolumeSource;
+use nix::mount::{MsFlags, mount};
+use nix::sys::statvfs::{FsFlags, statvfs};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+const NONE: Option<&str> = None;
+const ATIME_MODES: MsFlags = MsFlags::MS_NOATIME.union(MsFlags::MS_RELATIME).union(MsFlags::MS_STRICTATIME);
+/// Not in `nix`.
+const NO_SYMLINKS: MsFlags = MsFlags::from_bits_retain(256);
+
+pub(super) struct Local {
+    pub path: String,
+    /// The pod is given the disk itself.
+    pub block: bool,
+    /// `mountOptions`.
+    pub options: Vec<String>,
+}
+
+impl Local {
+    /// The flags of the bind mount, and the options that it cannot have because they belong to the file system.
+    fn parse_options(&self) -> (MsFlags, Vec<&str>) {
+        let (mut flags, mut ignored) = (MsFlags::empty(), Vec::new());
+        for option in self.options.iter().flat_map(|entry| entry.split(',')).map(str::trim) {
+            match option {
+                "ro" | "rw" => flags.set(MsFlags::MS_RDONLY, option == "ro"),
+                "nosuid" | "suid" => flags.set(MsFlags::MS_NOSUID, option == "nosuid"),
+                "nodev" | "dev" => flags.set(MsFlags::MS_NODEV, option == "nodev"),
+                "noexec" | "exec" => flags.set(MsFlags::MS_NOEXEC, option == "noexec"),
+                "nosymfollow" => flags.insert(NO_SYMLINKS),
+                "nodiratime" => flags.insert(MsFlags::MS_NODIRATIME),
+                "noatime" => flags = flags.difference(ATIME_MODES) | MsFlags::MS_NOATIME,
+                "relatime" => flags = flags.difference(ATIME_MODES) | MsFlags::MS_RELATIME,
+                "strictatime" => flags = flags.difference(ATIME_MODES) | MsFlags::MS_STRICTATIME,
+                "" | "defaults" => {}
+                other => ignored.push(other),
+            }
+        }
+        (flags, ignored)
+    }
+}
+
+/// The restrictions of the mount that holds `path`, which a remount would lift unless it repeats them.
+fn restrictions(path: &Path) -> io::Result<MsFlags> {
+    let present = statvfs(path)?.flags();
+    let all = [
+        (FsFlags::ST_RDONLY, MsFlags::MS_RDONLY),
+        (FsFlags::ST_NOSUID, MsFlags::MS_NOSUID),
+        (FsFlags::ST_NODEV, MsFlags::MS_NODEV),
+        (FsFlags::ST_NOEXEC, MsFlags::MS_NOEXEC),
+    ];
+    Ok(all.into_iter().filter(|(has, _)| present.contains(*has)).fold(MsFlags::empty(), |sum, (_, flag)| sum | flag))
+}
+
+/// Bind-mounts `source` at `target` with `flags`, unless it is mounted already.
+///
+/// A remount does not propagate to other mount namespaces, so the flags are set on a staging mount, and `target` inherits them.
+fn bind(source: &Path, target: &Path, flags: MsFlags) -> io::Result<()> {
+    if raftsman_runtime::is_mounted(target) {
+        return Ok(());
+    }
+    // No volume of a pod has a name with a dot.
+    let staging = target.with_extension("staging");
+    fs::create_dir_all(target)?;
+    fs::create_dir_all(&staging)?;
+    raftsman_runtime::unmount(&staging)?;
+    let flags = flags | restrictions(source)? | MsFlags::MS_BIND | MsFlags::MS_REMOUNT;
+    mount(Some(source), &staging, NONE, MsFlags::MS_BIND, NONE)?;
+    let bound = mount(NONE, &staging, NONE, flags, NONE)
+        .and_then(|()| mount(Some(&staging), target, NONE, MsFlags::MS_BIND, NONE));
+    raftsman_runtime::unmount(&staging)?;
+    bound.map_err(io::Error::from)
+}
+
+impl Volume for Local {
+    fn set_up(&self, context: &Context, content: &Content) -> Result<PathBuf, VolumeError> {
+        // Unlike a hostPath it must exist: a directory created in its place would put the data on the wrong disk.
+        let kind = if self.block { "BlockDevice" } else { "Directory" };
+        let host_path = HostPath(HostPathVolumeSource { path: self.path.clone(), type_: Some(kind.to_owned()) });
+        let source = host_path.set_up(context, content)?;
+        let (flags, ignored) = self.parse_options();
+        if !ignored.is_empty() {
+            tracing::warn!(
+                path = self.path,
+                options = ignored.join(","),
+                "ignoring mountOptions that a bind mount cannot have; set them where the host mounts the disk"
+            );
+        }
+        if self.block || flags.is_empty() {
+            return Ok(source);
+        }
+        // Here the runtime only unmounts when the pod goes, and deletes no files.
+        let target = context.remote();
+        bind(&source, &target, flags)
+            .map_err(|error| VolumeError::io(&source, format!("cannot apply mountOptions: {error}")))?;
+        Ok(target)
+    }
+
+    fn is_shared(&self, _context: &Context) -> bool {
+        !self.block && !self.parse_options().0.contains(MsFlags::MS_RDONLY)
+    }
+}
