@@ -30,6 +30,11 @@ pub const LOCAL_PATH_CLASS: &str = "local-path";
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
 /// Annotation of a released volume with the policy Recycle: the node that removes what is on it.
 pub const SCRUBBED_BY: &str = "raftsman.io/scrubbed-by";
+/// Annotation of such a volume: the epoch of the cluster in which it was due for recycling. See [`recycle_epoch`].
+pub const RECYCLE_EPOCH: &str = "raftsman.io/recycle-epoch";
+/// `status.message` of a volume whose order to recycle is void.
+pub const RECYCLE_PREDATES_RESTORE: &str = "the volume is not recycled: it was released before a restore or rollback of the \
+    cluster and may hold newer data; save or delete its files by hand, then remove its spec.claimRef";
 /// Annotation of a claim: who is to make its volume.
 pub const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 /// The same as older provisioners look for it.
@@ -77,6 +82,14 @@ impl DeleteOrder {
             Self::Done => format!("done/{claim}"),
         }
     }
+}
+
+/// The only epoch in which a volume may be recycled: after a restore it may hold the data of a later claim. `None` if there
+/// is no order. An order of an earlier release names no epoch, and is valid only in a cluster that was never restored.
+pub fn recycle_epoch(volume: &PersistentVolume) -> Option<u64> {
+    let annotations = volume.metadata.annotations.as_ref()?;
+    let epoch = annotations.get(RECYCLE_EPOCH).and_then(|epoch| epoch.parse::<u64>().ok());
+    epoch.or(annotations.contains_key(SCRUBBED_BY).then_some(0))
 }
 
 /// The name of a local-path volume's directory; `None` for other volumes.

@@ -7,7 +7,7 @@ use crate::objects::NAMESPACES;
 use crate::testing::Cluster;
 use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS, REPORT};
 use raftsman_api::value::{At, set};
-use raftsman_api::volumes::{DELETE_ORDER, DELETES_ON_ORDER, LOCAL_PATH, PROVISIONED_BY};
+use raftsman_api::volumes::{DELETE_ORDER, DELETES_ON_ORDER, LOCAL_PATH, PROVISIONED_BY, SCRUBBED_BY};
 use raftsman_state::{Op, Txn};
 use serde_json::{Value, json};
 
@@ -67,6 +67,30 @@ fn an_order_is_abandoned_with_its_node_and_by_a_restore() {
         assert!(plan.to_string().contains(why), "{plan}");
         cluster.settle(&[&Volumes]);
         assert!(cluster.names(&VOLUMES).is_empty());
+    }
+}
+
+#[test]
+fn a_volume_released_before_a_restore_is_not_recycled() {
+    // The second is the order of an earlier release.
+    for annotations in [json!({}), json!({SCRUBBED_BY: "n1"})] {
+        let mut cluster = Cluster::default();
+        let mut released = volume("pv", "1Gi", "Recycle");
+        set(&mut released, "metadata.annotations", annotations);
+        set(&mut released, "spec.claimRef", json!({"namespace": "x", "name": "data", "uid": "gone"}));
+        cluster.put(released);
+        cluster.settle(&[&Volumes]);
+        assert_eq!(phase(&cluster, &on("pv")), "Released");
+        cluster.state.apply(1, &Txn { ops: vec![Op::BeginEpoch { revision: 1000, epoch: 7 }], ..Txn::default() });
+        cluster.settle(&[&Volumes]);
+        assert_eq!(cluster.json(&on("pv")).text("status.reason"), "VolumeFailedRecycle");
+        cluster.edit(&on("pv"), |volume| set(volume, "spec.claimRef", Value::Null));
+        cluster.settle(&[&Volumes]);
+        cluster.edit(&on("pv"), |volume| {
+            set(volume, "spec.claimRef", json!({"namespace": "x", "name": "data", "uid": "next"}));
+        });
+        cluster.settle(&[&Volumes]);
+        assert_eq!(phase(&cluster, &on("pv")), "Released", "a release in the new epoch is recycled");
     }
 }
 

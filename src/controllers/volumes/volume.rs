@@ -8,7 +8,10 @@ use crate::objects::{self, NODES};
 use crate::{Action, Key, Now, Plan, patch};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use raftsman_api::volumes::{DELETE_ORDER, PROVISIONED_BY, SCRUBBED_BY, VOLUME_PROTECTION, is_reachable_from};
+use raftsman_api::volumes::{
+    DELETE_ORDER, PROVISIONED_BY, RECYCLE_EPOCH, RECYCLE_PREDATES_RESTORE, SCRUBBED_BY, VOLUME_PROTECTION,
+    is_reachable_from, recycle_epoch,
+};
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -120,16 +123,16 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &Persi
             return plan.push(annotate(object, DELETE_ORDER, None));
         }
         // An order to recycle must not outlive the release that it was issued for.
-        let has_scrubber = volume.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(SCRUBBED_BY));
-        if has_scrubber && held != Held::Released {
-            return plan.push(annotate(object, SCRUBBED_BY, None));
+        if recycle_epoch(volume).is_some() && held != Held::Released {
+            let annotations = json!({ SCRUBBED_BY: null, RECYCLE_EPOCH: null });
+            return plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
         }
         if let Some(action) = unprotect(object, volume).filter(|_| object.meta.deleting && held != Held::Kept) {
             return plan.push(action);
         }
     }
     // A terminating volume changes phase too: an external provisioner deletes its storage only once it is Released.
-    let mut message = None;
+    let mut failure: Option<(&str, String)> = None;
     let phase = match held {
         Held::Free => "Available",
         Held::Kept => "Bound",
@@ -148,21 +151,26 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &Persi
         // Who made it deletes it, when it is said to be released.
         Held::Released if policy == "Delete" && is_provisioned(volume) => "Released",
         Held::Released if policy == "Recycle" && can_be_scrubbed(volume) => {
-            match status.phase.as_deref() {
+            match (status.phase.as_deref(), recycle_epoch(volume)) {
                 // It could not be done: somebody has to look.
-                Some("Failed") => return,
-                Some("Released") => match scrubber(view, volume) {
+                (Some("Failed"), _) => return,
+                (_, None) => return plan.push(annotate(object, RECYCLE_EPOCH, Some(view.epoch().to_string()))),
+                (_, Some(epoch)) if epoch != view.epoch() => {
+                    failure = Some(("VolumeFailedRecycle", RECYCLE_PREDATES_RESTORE.to_owned()));
+                }
+                (Some("Released"), _) => match scrubber(view, volume) {
                     Some(Some(node)) => plan.push(annotate(object, SCRUBBED_BY, Some(node))),
                     Some(None) => {}
                     None => plan.requeue(NO_NODE),
                 },
                 _ => {}
             }
-            "Released"
+            if failure.is_some() { "Failed" } else { "Released" }
         }
         Held::Released => {
-            message =
-                Some(format!("reclaim policy {policy} is not supported for this type of volume: delete it by hand"));
+            let message =
+                format!("reclaim policy {policy} is not supported for this type of volume: delete it by hand");
+            failure = Some(("VolumeFailedDelete", message));
             "Failed"
         }
     };
@@ -170,8 +178,8 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &Persi
         let new = PersistentVolumeStatus {
             phase: Some(phase.to_owned()),
             last_phase_transition_time: Some(Time(now.time)),
-            reason: message.as_ref().map(|_| "VolumeFailedDelete".to_owned()),
-            message,
+            reason: failure.as_ref().map(|(reason, _)| (*reason).to_owned()),
+            message: failure.map(|(_, message)| message),
         };
         if let Some(patch) = patch::status(&volume.status, &new) {
             plan.push(Action::merge_status(object, patch));

@@ -14,6 +14,7 @@ use crate::world::{Change, Name, World, names, scrubber};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodSpec as DeclaredSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use raftsman_api::volumes::RECYCLE_PREDATES_RESTORE;
 use raftsman_proto::v1::VolumeReport;
 use raftsman_runtime::border::{PodStatus as Observed, RuntimeEvent};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -212,13 +213,22 @@ impl MainLoop {
 
     /// Removes what is on a released volume, once: it may have another claim as soon as the masters hear of that.
     fn scrub(&mut self, name: &str) {
-        let volume = self.shared.world.read().volume(name).cloned();
+        let world = self.shared.world.read();
+        let volume = world.volume(name).cloned();
         let Some(volume) = volume.filter(|volume| scrubber(volume) == Some(&self.shared.config.name)) else {
             self.scrubbed.remove(name);
             return;
         };
         let uid = volume.metadata.uid.clone().unwrap_or_default();
-        if self.scrubbed.insert(name.to_owned(), uid.clone()).as_ref() == Some(&uid) {
+        // The next full sync brings an order again that is not current now.
+        if !world.has_current_recycle_order(name)
+            || self.scrubbed.insert(name.to_owned(), uid.clone()).as_ref() == Some(&uid)
+        {
+            return;
+        }
+        if world.freshness.void_orders.contains(&uid) {
+            let (name, error) = (name.to_owned(), RECYCLE_PREDATES_RESTORE.to_owned());
+            self.shared.outbox.volume(VolumeReport { name, uid, error, ..VolumeReport::default() });
             return;
         }
         let (shared, name) = (Arc::clone(&self.shared), name.to_owned());

@@ -3,8 +3,8 @@
 use super::cache::{Cache, Position};
 use crate::contain::caught_now;
 use crate::plan::Ending;
-use crate::world::{Carriers, Change, Name, Silent, World};
-use k8s_openapi::api::core::v1::Pod;
+use crate::world::{Carriers, Change, Name, Silent, World, scrubber};
+use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use parking_lot::RwLock;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::orphans::ordered_removals;
@@ -35,6 +35,11 @@ type Key = (String, Name);
 
 const PODS: &str = "pods";
 const VOLUMES: &str = "persistentvolumes";
+
+/// Whether a node is ordered to delete or recycle the volume.
+fn has_order(volume: &PersistentVolume) -> bool {
+    matches!(DeleteOrder::of(volume), Some(DeleteOrder::Pending(_))) || scrubber(volume).is_some()
+}
 
 /// A stream's full sync, from `Welcome` to the first `Synced`.
 struct FullSync {
@@ -244,17 +249,29 @@ impl Desired {
         }
     }
 
-    /// At the end of a full sync: voids all pending delete orders after a rollback, and forgets those that are over.
+    /// At the end of a full sync: voids all pending orders after a rollback, and forgets those that are over.
     fn void_orders(&mut self, rolled_back: bool) {
         let mut world = self.world.write();
         let void: BTreeSet<String> = world
             .current_volumes()
-            .filter(|volume| matches!(DeleteOrder::of(volume), Some(DeleteOrder::Pending(_))))
+            .filter(|volume| has_order(volume))
             .filter_map(|volume| volume.metadata.uid.clone())
             .filter(|uid| rolled_back || self.position.void_orders.contains(uid))
             .collect();
         world.freshness.void_orders.clone_from(&void);
         self.position.void_orders = void;
+    }
+
+    /// Between full syncs: forgets void orders that were withdrawn, so that the next order for the same volume counts.
+    fn forget_withdrawn_orders(&mut self) {
+        let before = self.position.void_orders.len();
+        // After a disconnect no volume is current, which says nothing about its order.
+        if before > 0 && self.world.read().freshness.epoch.is_some() {
+            self.void_orders(false);
+            if self.position.void_orders.len() != before {
+                self.cache.position(&self.position);
+            }
+        }
     }
 
     fn set_current(&self, (resource, (_, name)): &Key, current: bool) {
@@ -333,6 +350,7 @@ impl Desired {
     pub fn synced(&mut self, synced: &Synced) {
         let Some(sync) = self.sync.take() else {
             self.saw(synced.revision);
+            self.forget_withdrawn_orders();
             self.tend_orphans();
             self.tell();
             return;

@@ -240,3 +240,34 @@ async fn a_delete_order_that_returns_with_a_rollback_is_void_also_after_a_restar
         }
     }
 }
+
+#[tokio::test]
+async fn a_recycle_order_counts_only_when_synced_in_its_epoch_and_not_rolled_back() {
+    use raftsman_api::volumes::{RECYCLE_EPOCH, SCRUBBED_BY};
+    let volume = |phase: &str| {
+        let json = json!({
+            "metadata": {"uid": "v", "annotations": {SCRUBBED_BY: "n1", RECYCLE_EPOCH: "3"}},
+            "spec": {"persistentVolumeReclaimPolicy": "Recycle", "claimRef": {"uid": "c"}},
+            "status": {"phase": phase},
+        });
+        object("persistentvolumes", "", "pv", json)
+    };
+    // The node has seen revision 50 of epoch 3.
+    for (epoch, revision, current, void) in [(3, 60, true, false), (7, 1000, false, false), (3, 20, true, true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut desired, world, _told) = with_pod(dir.path(), 3);
+        let is_void = || world.read().freshness.void_orders.contains("v");
+        desired.connected(&welcome(epoch), 1);
+        desired.put(volume("Released"));
+        assert!(!world.read().has_current_recycle_order("pv"), "the sync is incomplete");
+        // The full sync, then an unrelated change.
+        for revision in [revision, revision + 1] {
+            desired.synced(&Synced { revision });
+            let is_current = world.read().has_current_recycle_order("pv");
+            assert_eq!((is_current, is_void()), (current, void), "epoch {epoch}, revision {revision}");
+        }
+        desired.put(volume("Failed"));
+        desired.synced(&Synced { revision: revision + 2 });
+        assert!(!is_void(), "the volume's next order is valid");
+    }
+}

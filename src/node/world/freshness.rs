@@ -10,7 +10,7 @@ pub struct Freshness {
     pub epoch: Option<u64>,
     /// PersistentVolumes whose latest version came over the present stream.
     pub volumes: BTreeSet<String>,
-    /// UIDs of volumes whose delete order predates a rollback of the masters.
+    /// UIDs of volumes whose order to delete or recycle predates a rollback of the masters.
     pub void_orders: BTreeSet<String>,
     /// Pods that restored masters do not know, and that the node keeps.
     pub orphaned_pods: BTreeSet<Name>,

@@ -26,7 +26,7 @@ use raftsman_api::certificates::TRUST_BUNDLES;
 use raftsman_api::devices::CLAIMS as DEVICE_CLAIMS;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation, SILENT};
-use raftsman_api::volumes::SCRUBBED_BY;
+use raftsman_api::volumes::{SCRUBBED_BY, recycle_epoch};
 use raftsman_pki::{MEMBER_RECORDS, REVOCATIONS, RevocationList};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -383,6 +383,12 @@ impl World {
     /// The volumes that the masters have now, without cached ones.
     pub fn current_volumes(&self) -> impl Iterator<Item = &Arc<PersistentVolume>> {
         self.freshness.volumes.iter().filter_map(|name| self.volumes.get(name))
+    }
+
+    /// Whether this volume's order to recycle comes from a complete sync of the present stream, and from the masters' epoch.
+    pub fn has_current_recycle_order(&self, name: &str) -> bool {
+        let epoch = self.volume(name).and_then(|volume| recycle_epoch(volume));
+        epoch.is_some() && epoch == self.freshness.epoch && self.freshness.volumes.contains(name)
     }
 
     /// Whether a pod needs this object to prepare its volumes or to start a container.
