@@ -70,7 +70,9 @@ fn bind(source: &Path, target: &Path, flags: MsFlags) -> io::Result<()> {
     raftsman_runtime::unmount(&staging)?;
     let flags = flags | restrictions(source)? | MsFlags::MS_BIND | MsFlags::MS_REMOUNT;
     mount(Some(source), &staging, NONE, MsFlags::MS_BIND, NONE)?;
-    let bound = mount(NONE, &staging, NONE, flags, NONE)
+    // As a slave, so that unmounting it never unmounts anything below `source`.
+    let bound = mount(NONE, &staging, NONE, MsFlags::MS_SLAVE, NONE)
+        .and_then(|()| mount(NONE, &staging, NONE, flags, NONE))
         .and_then(|()| mount(Some(&staging), target, NONE, MsFlags::MS_BIND, NONE));
     raftsman_runtime::unmount(&staging)?;
     bound.map_err(io::Error::from)
