@@ -2,12 +2,11 @@
 
 use super::ApiService;
 use crate::auth::{EXTRA, GROUP, USER, UserInfo};
-use crate::http::{Answer, Front, pieces, whole};
+use crate::http::{Answer, Front, relayed, whole};
 use crate::reach::{Named, Place, Trust, open, wrap};
 use crate::stream::NodeClients;
 use crate::write::Api;
 use bytes::Bytes;
-use futures::StreamExt as _;
 use http::header::{AUTHORIZATION, CONNECTION, HOST, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE};
 use http::{Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -126,10 +125,9 @@ impl ApiService {
             return Ok(Response::from_parts(answer.into_parts().0, whole(Bytes::new())));
         }
         let (mut parts, body) = answer.into_parts();
-        parts.headers.remove(TRANSFER_ENCODING);
+        let is_chunked = parts.headers.remove(TRANSFER_ENCODING).is_some();
         parts.headers.remove(CONNECTION);
-        let data = body.into_data_stream().take_while(|piece| std::future::ready(piece.is_ok()));
-        Ok(Response::from_parts(parts, pieces(data.filter_map(|piece| std::future::ready(piece.ok())))))
+        Ok(Response::from_parts(parts, relayed(body, is_chunked)))
     }
 
     /// Asks for a document of the server's own.

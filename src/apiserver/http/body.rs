@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use http_body_util::Full;
-use hyper::body::{Frame, SizeHint};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::{Frame, Incoming, SizeHint};
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-type Pieces = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
+type Pieces = Pin<Box<dyn Stream<Item = Result<Bytes, BrokenOff>> + Send>>;
 type OnPanic = Box<dyn FnOnce(&(dyn Any + Send)) + Send>;
 
 /// The body of an answer: whole, or in pieces, each sent as it comes.
@@ -22,7 +22,7 @@ pub(crate) enum Body {
 
 /// The rest of an answer could not be made: its client sees it break off, not end.
 #[derive(Debug, thiserror::Error)]
-#[error("the server panicked while it wrote this answer")]
+#[error("the response could not be completed")]
 pub(crate) struct BrokenOff;
 
 /// A whole body.
@@ -32,7 +32,14 @@ pub(crate) fn whole(bytes: impl Into<Bytes>) -> Body {
 
 /// A body in pieces.
 pub(crate) fn pieces(stream: impl Stream<Item = Bytes> + Send + 'static) -> Body {
-    Body::Pieces(Box::pin(stream), None)
+    Body::Pieces(Box::pin(stream.map(Ok)), None)
+}
+
+/// The body of another server's response. A chunked one that breaks off does so for the client too. Any other just ends: its
+/// `Content-Length` tells the client, or its end is that of the connection, which many servers close without TLS `close_notify`.
+pub(crate) fn relayed(body: Incoming, is_chunked: bool) -> Body {
+    let data = body.into_data_stream().take_while(move |piece| std::future::ready(is_chunked || piece.is_ok()));
+    Body::Pieces(Box::pin(data.map(|piece| piece.map_err(|_| BrokenOff))), None)
 }
 
 impl Body {
@@ -65,7 +72,7 @@ impl hyper::body::Body for Body {
             Self::Pieces(pieces, on_panic) => (pieces, on_panic),
         };
         match catch_unwind(AssertUnwindSafe(|| pieces.as_mut().poll_next(context))) {
-            Ok(polled) => polled.map(|piece| piece.map(|bytes| Ok(Frame::data(bytes)))),
+            Ok(polled) => polled.map(|piece| piece.map(|piece| piece.map(Frame::data))),
             Err(panic) => {
                 if let Some(told) = on_panic.take() {
                     told(&*panic);

@@ -31,6 +31,12 @@ const MUCH: usize = 1500;
 static COUNTED: std::sync::LazyLock<tokio::sync::watch::Sender<Option<usize>>> =
     std::sync::LazyLock::new(|| tokio::sync::watch::Sender::new(None));
 
+/// Ports that send an HTTP response and close; the second one is cut short.
+const HTTP_PORTS: [(u32, &str); 2] = [
+    (83, "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n4\r\npart\r\n0\r\n\r\n"),
+    (84, "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n4\r\npart\r\n"),
+];
+
 /// A port that greets, reads nothing until [`SLOW_PORT_READS`] is notified, and then counts its input in [`SLOW_PORT_BYTES`].
 const SLOW_PORT: u32 = 82;
 static SLOW_PORT_READS: tokio::sync::Notify = tokio::sync::Notify::const_new();
@@ -120,6 +126,10 @@ impl Agent for Echo {
     ) -> Result<tonic::Response<Chunks>, tonic::Status> {
         let mut inputs = request.into_inner();
         let ForwardInput { port, pod_ip_only, .. } = inputs.message().await?.unwrap_or_default();
+        if let Some((_, response)) = HTTP_PORTS.into_iter().find(|(own, _)| *own == port) {
+            let respond = async move { inputs.message().await.map(|_| Chunk { data: Bytes::from(response) }) };
+            return Ok(tonic::Response::new(Box::pin(futures::stream::once(respond))));
+        }
         if port == SLOW_PORT {
             let count = async move {
                 SLOW_PORT_READS.notified().await;
@@ -433,6 +443,18 @@ async fn port_forward_delivers_all_input_of_a_client_that_closes_at_once() {
     while let Some(Ok(_)) = socket.next().await {}
     SLOW_PORT_READS.notify_one();
     assert_eq!(*SLOW_PORT_BYTES.subscribe().wait_for(Option::is_some).await.unwrap(), Some(8 << 20));
+}
+
+#[tokio::test]
+async fn a_proxied_response_that_breaks_off_does_not_look_complete() {
+    let c = client().await;
+    pod_on_echo(&c.front.api).await;
+    for (port, expected) in [(83, Some("part")), (84, None)] {
+        let response = c.open("GET", &format!("/api/v1/namespaces/default/pods/p:{port}/proxy/"), &[], "").await;
+        assert_eq!(response.status(), 200);
+        let body = response.into_body().collect().await.ok().map(|body| body.to_bytes());
+        assert_eq!(body, expected.map(Bytes::from), "{port}");
+    }
 }
 
 #[tokio::test]

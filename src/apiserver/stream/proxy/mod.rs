@@ -2,11 +2,10 @@
 
 mod links;
 
-use crate::http::{Answer, Asked, Front, pieces, whole};
+use crate::http::{Answer, Asked, Front, relayed, whole};
 use crate::reach::{Io, Named, Place, Trust, open, wrap};
 use crate::write::{Caller, Target};
 use bytes::Bytes;
-use futures::StreamExt as _;
 use http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue,
     LOCATION, TRANSFER_ENCODING, UPGRADE,
@@ -151,6 +150,7 @@ fn request<B>(place: &Place, what: &Proxied<'_>, asked: &Asked, uri: &Uri, body:
 /// The answer as the client sees it: what leads to the pod leads through here.
 async fn returned(answer: Response<Incoming>, links: &Links<'_>) -> Result<Answer, Status> {
     let (mut parts, body) = answer.into_parts();
+    let is_chunked = parts.headers.contains_key(TRANSFER_ENCODING);
     OWN.iter().filter(|name| **name != HOST).for_each(|name| drop(parts.headers.remove(name)));
     if let Some(to) = text(&parts.headers, &LOCATION)
         && let Ok(to) = HeaderValue::from_str(&links.through(&to))
@@ -165,8 +165,7 @@ async fn returned(answer: Response<Incoming>, links: &Links<'_>) -> Result<Answe
         parts.headers.insert(CONTENT_LENGTH, HeaderValue::from(page.len()));
         return Ok(Response::from_parts(parts, whole(page)));
     }
-    let data = body.into_data_stream().take_while(|piece| std::future::ready(piece.is_ok()));
-    Ok(Response::from_parts(parts, pieces(data.filter_map(|piece| std::future::ready(piece.ok())))))
+    Ok(Response::from_parts(parts, relayed(body, is_chunked)))
 }
 
 fn text(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
