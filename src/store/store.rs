@@ -16,7 +16,7 @@ use crate::border::{Change, ChangeError, Changed, Members, StoreError};
 use crate::config::{PeerTls, StoreConfig};
 use crate::disk::Disk;
 use crate::environment::Environment;
-use crate::files::DirectoryLock;
+use crate::files::{DirectoryLock, Tree};
 use crate::lineage;
 use crate::member::{
     Admission, Core, Forwarding, Lease, ReadGate, compact_history, compact_log, serve_forwarding, serve_reads,
@@ -24,6 +24,7 @@ use crate::member::{
 };
 use crate::peers::{Door, PeerPort, PeersService, grpc};
 use crate::raft::config::{Timing, raft_config};
+use crate::raft::types::Snapshot;
 use crate::raft::{Published, StateMachine};
 use crate::register::keep_register;
 use crate::rt::{self, Runner, Worker};
@@ -45,6 +46,9 @@ pub struct RaftStore {
     cluster: MetadataValue<Ascii>,
     runner: Arc<Runner>,
     disk: Mutex<Option<Disk>>,
+    tree: Arc<dyn Tree>,
+    /// The current snapshot. Weak, because its directory must go when Raft stops.
+    snapshot: Weak<Mutex<Option<Snapshot>>>,
     sealer: Arc<Sealer>,
     writers: Mutex<Vec<Worker>>,
     lock: Mutex<Option<DirectoryLock>>,
@@ -102,6 +106,7 @@ impl RaftStore {
         let (reads, readers) = ReadGate::new();
         let (forwarding, forwards) = Forwarding::new();
         let machine = StateMachine::new(loaded, published.clone(), disk.clone(), metrics.clone());
+        let snapshot = Arc::downgrade(&machine.snapshot());
         let core = Core::new(config, transport, published, Arc::new(door), reads, raised, forwarding, lease, metrics);
         let core = Arc::new(core);
 
@@ -122,7 +127,7 @@ impl RaftStore {
         parts.start("the watch over health", watch_health(own()));
         parts.start("the watch over the disk", watch_disk(own()));
         parts.start("the compaction of histories", compact_history(own()));
-        parts.start("the compaction of the log", compact_log(own(), tree, segment_bytes));
+        parts.start("the compaction of the log", compact_log(own(), tree.clone(), segment_bytes));
         parts.start("the care for the members", tend_members(own()));
         if let Some(register) = core.config.register.clone() {
             parts.start("the register of the members", keep_register(own(), register));
@@ -132,6 +137,8 @@ impl RaftStore {
             cluster,
             runner,
             disk: Mutex::new(Some(disk)),
+            tree,
+            snapshot,
             sealer,
             writers: Mutex::new(vec![log_thread, disk_thread]),
             lock: Mutex::default(),

@@ -2,6 +2,7 @@
 
 use super::capacity::Usage;
 use super::limits::MIB;
+use super::throttle::WriteClass;
 use raftsman_state::{Body, Key, Meta, Object, Op, Txn, View};
 use raftsman_store::border::StoreError;
 use serde::Deserialize;
@@ -76,6 +77,26 @@ impl Put<'_> {
     }
 }
 
+fn puts<'a>(view: &'a View, txn: &'a Txn) -> impl Iterator<Item = Put<'a>> {
+    txn.ops.iter().filter_map(move |op| match op {
+        Op::Put { key, meta, body } => Some(Put { key, meta, body, before: view.get(key).map(|object| &**object) }),
+        _ => None,
+    })
+}
+
+/// The class in which a transaction is throttled; `None` for deletes, heartbeats and the masters' own records.
+pub(super) fn write_class(view: &View, txn: &Txn) -> Option<WriteClass> {
+    let class = |put: Put<'_>| match put.priority() {
+        Priority::Exempt => None,
+        _ if put.body.footprint() > SMALL_WRITE => Some(WriteClass::Large),
+        // A tenant can rewrite an object that its finalizer holds any number of times.
+        Priority::Critical if !put.meta.deleting => None,
+        Priority::Critical | Priority::Maintenance => Some(WriteClass::Maintenance),
+        Priority::Ordinary => Some(WriteClass::Small),
+    };
+    puts(view, txn).filter_map(class).max()
+}
+
 /// The text of an object's `status`.
 fn status(json: &[u8]) -> Option<&str> {
     #[derive(Deserialize)]
@@ -98,12 +119,8 @@ pub(super) struct Budget {
 impl Budget {
     /// The cost of a transaction, if it fits beside the writes that are `in_flight`.
     pub(super) fn admit(&self, view: &View, in_flight: Cost, txn: &Txn) -> Result<Cost, StoreError> {
-        let puts = txn.ops.iter().filter_map(|op| match op {
-            Op::Put { key, meta, body } => Some(Put { key, meta, body, before: view.get(key).map(|object| &**object) }),
-            _ => None,
-        });
         let mut cost = Cost::default();
-        for put in puts {
+        for put in puts(view, txn) {
             cost.growth += put.growth();
             cost.written += put.body.footprint();
             self.check(view, &put, in_flight.growth + cost.growth, in_flight.written + cost.written)?;

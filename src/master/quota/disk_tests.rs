@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+use super::machine::DiskSpace;
 use super::{Limits, Monitor, QuotaStore, Reserve};
 use raftsman_api::config::Role;
 use raftsman_pki::{Authority, HostProfile};
@@ -117,5 +118,27 @@ async fn a_full_store_on_a_full_disk_starts_again_and_deletes() {
     assert!(refused.to_string().contains("nearly full on m1"), "{refused}");
     ballast.set_len(0).unwrap();
     master.write_patiently(put(0)).await;
+    master.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_store_on_a_small_disk_survives_rewrites() {
+    let Some(mount) = small_disk("a_full_store_on_a_small_disk_survives_rewrites") else { return };
+    let master = Master::start(&mount).await;
+    let objects: Vec<Op> = (0..18).map(put).collect();
+    let churn = async {
+        // Twice the size of the disk.
+        for op in objects.iter().cycle().take(300) {
+            master.write_patiently(op.clone()).await;
+        }
+    };
+    if tokio::time::timeout(Duration::from_secs(600), churn).await.is_err() {
+        panic!("writes never resumed: {:?}, {:?}", master.quota.usage(), DiskSpace::of(&mount));
+    }
+    master.stop().await;
+
+    let master = Master::start(&mount).await;
+    let view = master.store.read().await.unwrap();
+    assert!((0..18).all(|n| view.get(&key(n)).is_some()));
     master.stop().await;
 }

@@ -2,7 +2,7 @@
 //!
 //! Each master derives its [`Limits`] from its machine and publishes them in the state ([`capacity`]). Every write of the API
 //! server passes [`QuotaStore`], which checks it before it is proposed ([`admit`]); applying the log is unaffected, so masters
-//! without a quota can run beside those with one.
+//! without a quota can run beside those with one. On a tight disk, [`throttle`] also bounds the rate of writes.
 
 mod admit;
 mod capacity;
@@ -12,9 +12,11 @@ mod limits;
 mod machine;
 mod monitor;
 mod reserve;
+mod space;
 mod store;
 #[cfg(test)]
 mod tests;
+mod throttle;
 
 pub use limits::Limits;
 pub use monitor::Monitor;

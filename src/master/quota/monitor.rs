@@ -1,24 +1,26 @@
-//! Watches this master's free disk space: publishes it, keeps the reserve file, and reclaims space when it is low.
+//! Watches this master's free disk space: publishes it, limits writes by it, keeps the reserve file, and reclaims space.
 
 use super::capacity::Capacity;
 use super::limits::Limits;
 use super::machine::DiskSpace;
+use super::space::Space;
 use super::{QuotaStore, Reserve};
 use raftsman_store::RaftStore;
-use raftsman_store::border::Store;
+use raftsman_store::border::{Store, StoreError};
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Between measurements while the store is being written to.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 /// Between measurements otherwise. The kernel does not notify of free space.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two rewrites of the state database, at least.
-const DEFRAGMENT_INTERVAL: Duration = Duration::from_secs(10);
+/// Between two grants of credit to throttled writes.
+const REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The quota's background task.
 pub struct Monitor {
@@ -34,21 +36,27 @@ pub struct Monitor {
     pub directory: PathBuf,
 }
 
+/// What the monitor's loops share.
+#[derive(Default)]
+struct DiskState {
+    low: AtomicBool,
+    /// Space should be reclaimed, and a snapshot fits.
+    reclaim: watch::Sender<bool>,
+    defragmenting: AtomicBool,
+    /// Logged bytes that are known to be in the state database's files.
+    flushed: AtomicU64,
+}
+
 impl Monitor {
     /// Runs until it is dropped.
     pub async fn run(&self) -> Infallible {
-        // Free bytes while the disk is low.
-        let low = watch::Sender::new(None);
+        let disk = DiskState::default();
         tokio::select! {
-            never = self.measure(&low) => never,
-            never = self.share(low.subscribe()) => never,
-            never = self.defragment(low.subscribe()) => never,
+            never = self.measure(&disk) => never,
+            never = self.share(&disk) => never,
+            never = self.reclaim(&disk) => never,
+            never = self.refill() => never,
         }
-    }
-
-    fn data_bytes(&self) -> u64 {
-        let view = self.store.view();
-        view.object_bytes() + view.history_bytes()
     }
 
     async fn pause(&self, revisions: &mut watch::Receiver<u64>) {
@@ -56,40 +64,72 @@ impl Monitor {
         let _ = timeout(IDLE_INTERVAL, revisions.changed()).await;
     }
 
-    async fn measure(&self, low: &watch::Sender<Option<u64>>) -> Infallible {
+    /// `None` if the file system reports no size.
+    async fn space(&self, disk: &DiskState) -> Option<Space> {
+        // Before the free space, so that a write in between counts twice rather than not at all.
+        let logged = self.store.logged_bytes().load(Ordering::Relaxed);
+        let unflushed = logged.saturating_sub(disk.flushed.load(Ordering::Relaxed));
+        let directory = self.directory.clone();
+        let free = tokio::task::spawn_blocking(move || DiskSpace::of(&directory)).await.ok()??.free;
+        let view = self.store.view();
+        Some(Space {
+            limits: self.limits,
+            free,
+            data: view.object_bytes() + view.history_bytes(),
+            logged,
+            unflushed,
+            state_files: self.store.state_file_bytes(),
+            snapshot_files: self.store.snapshot_file_bytes(),
+        })
+    }
+
+    async fn measure(&self, disk: &DiskState) -> Infallible {
         let mut revisions = self.store.revisions();
         let mut reserve_failed = false;
         loop {
-            let (data, directory, limits) = (self.data_bytes(), self.directory.clone(), self.limits);
-            let measured = tokio::task::spawn_blocking(move || {
-                let free = DiskSpace::of(&directory)?.free;
-                Some((free, Reserve::new(&directory, limits).maintain(data, free)))
-            });
-            if let Ok(Some((free, reserved))) = measured.await {
-                if let (Err(error), false) = (&reserved, reserve_failed) {
-                    tracing::warn!(%error, "cannot allocate the store's reserve file");
+            if let Some(space) = self.space(disk).await {
+                self.quota.limit_writes(self.store.logged_bytes(), space.logged + space.allowance());
+                let reclaim = (self.update_low(disk, &space) || space.is_tight()) && space.snapshot_fits();
+                self.store.keep_log_short(reclaim);
+                disk.reclaim.send_replace(reclaim);
+
+                let reserve = Reserve::new(&self.directory, self.limits);
+                if let Ok(reserved) =
+                    tokio::task::spawn_blocking(move || reserve.maintain(space.data, space.free)).await
+                {
+                    if let (Err(error), false) = (&reserved, reserve_failed) {
+                        tracing::warn!(%error, "cannot allocate the store's reserve file");
+                    }
+                    reserve_failed = reserved.is_err();
                 }
-                reserve_failed = reserved.is_err();
-                let (was_low, headroom) = (low.borrow().is_some(), limits.headroom(data));
-                let is_low = free < if was_low { headroom / 4 * 5 } else { headroom };
-                if is_low && !was_low {
-                    tracing::warn!(free, headroom, directory = %self.directory.display(), "the store's disk is nearly full");
-                }
-                low.send_replace(is_low.then_some(free));
-                // A snapshot that does not fit would stop this master.
-                self.store.keep_log_short(is_low && free > limits.snapshot(data));
             }
             self.pause(&mut revisions).await;
         }
     }
 
+    /// Decides whether the disk counts as nearly full.
+    fn update_low(&self, disk: &DiskState, space: &Space) -> bool {
+        let was_low = disk.low.load(Ordering::Relaxed);
+        // A rewrite of the state uses the headroom that was kept for it.
+        if disk.defragmenting.load(Ordering::Relaxed) {
+            return was_low;
+        }
+        let (free, headroom) = (space.free, self.limits.headroom(space.data));
+        let is_low = free < if was_low { headroom / 4 * 5 } else { headroom };
+        if is_low && !was_low {
+            tracing::warn!(free, headroom, directory = %self.directory.display(), "the store's disk is nearly full");
+        }
+        disk.low.store(is_low, Ordering::Relaxed);
+        is_low
+    }
+
     /// Publishes this master's capacity and adopts the others'. Apart from `measure`, which a hanging disk may block.
-    async fn share(&self, low: watch::Receiver<Option<u64>>) -> Infallible {
+    async fn share(&self, disk: &DiskState) -> Infallible {
         let mut revisions = self.store.revisions();
         loop {
             let ready = self.store.health().borrow().ready;
             if ready {
-                let own = Capacity { quota: self.limits.quota, disk_low: low.borrow().is_some() };
+                let own = Capacity { quota: self.limits.quota, disk_low: disk.low.load(Ordering::Relaxed) };
                 if let Some(txn) = own.publish(&self.store.view(), self.member)
                     && let Err(error) = self.store.propose(txn).await
                 {
@@ -102,20 +142,57 @@ impl Monitor {
         }
     }
 
-    async fn defragment(&self, mut low: watch::Receiver<Option<u64>>) -> Infallible {
+    /// Gives throttled writes their minimum rate.
+    async fn refill(&self) -> Infallible {
+        loop {
+            self.quota.refill(self.limits.segment() / 8);
+            sleep(REFILL_INTERVAL).await;
+        }
+    }
+
+    async fn reclaim(&self, disk: &DiskState) -> Infallible {
+        let (mut wanted, mut revisions) = (disk.reclaim.subscribe(), self.store.revisions());
+        let (mut last_round, mut last_rewrite) = (Instant::now(), None);
         loop {
             // The sender outlives this future.
-            let free = low.wait_for(Option::is_some).await.ok().and_then(|free| *free).unwrap_or(0);
-            let (data, files) = (self.data_bytes(), self.store.state_file_bytes());
-            let worthwhile = files > data + data / 4 + self.limits.segment();
-            let fits = free > data + self.limits.snapshot(data);
-            if worthwhile && fits {
-                match self.store.defragment().await {
-                    Ok(()) => tracing::info!(files, data, "defragmented the state database"),
-                    Err(error) => tracing::warn!(%error, "cannot defragment the state database"),
+            let _ = wanted.wait_for(|wanted| *wanted).await;
+            if let Some(space) = self.space(disk).await {
+                let has_garbage = space.snapshot_is_stale() || space.should_defragment(last_rewrite.as_ref());
+                let due = space.log_has_grown() || (has_garbage && last_round.elapsed() >= IDLE_INTERVAL);
+                if due && space.snapshot_fits() {
+                    if let Err(error) = self.reclaim_once(disk, space.logged, &mut last_rewrite).await {
+                        tracing::warn!(%error, "cannot reclaim disk space");
+                        sleep(IDLE_INTERVAL).await;
+                    }
+                    last_round = Instant::now();
                 }
             }
-            sleep(DEFRAGMENT_INTERVAL).await;
+            self.pause(&mut revisions).await;
         }
+    }
+
+    /// Takes a snapshot, after which the log is purged, and rewrites the state database if that frees space.
+    async fn reclaim_once(
+        &self,
+        disk: &DiskState,
+        logged: u64,
+        last_rewrite: &mut Option<Space>,
+    ) -> Result<(), StoreError> {
+        self.store.take_snapshot().await?;
+        disk.flushed.store(logged, Ordering::Relaxed);
+        let Some(space) = self.space(disk).await else { return Ok(()) };
+        // The rewrite first flushes what was written during the snapshot.
+        let after_flush = Space { free: space.free.saturating_sub(space.unflushed.min(space.data)), ..space };
+        if !after_flush.should_defragment(last_rewrite.as_ref()) {
+            return Ok(());
+        }
+        *last_rewrite = Some(space);
+        disk.defragmenting.store(true, Ordering::Relaxed);
+        let defragmented = self.store.defragment().await;
+        disk.defragmenting.store(false, Ordering::Relaxed);
+        defragmented?;
+        disk.flushed.store(space.logged, Ordering::Relaxed);
+        tracing::info!(files = space.state_files, data = space.data, "defragmented the state database");
+        Ok(())
     }
 }

@@ -1,11 +1,13 @@
 //! A [`Store`] that checks each write against the quota before it proposes it.
 
-use super::admit::{Budget, Cost};
+use super::admit::{Budget, Cost, write_class};
 use super::capacity::Usage;
+use super::throttle::Throttle;
 use parking_lot::Mutex;
 use raftsman_state::{Outcome, Txn, View};
 use raftsman_store::border::{Health, Leadership, Members, Store, StoreError, StoreStatus};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -19,6 +21,7 @@ pub struct QuotaStore {
 struct Accounts {
     budget: Budget,
     in_flight: Cost,
+    throttle: Throttle,
 }
 
 /// Counts an admitted write until its outcome is known.
@@ -36,7 +39,11 @@ impl QuotaStore {
     /// Enforces this master's own quota until [`QuotaStore::refresh`] learns the cluster's.
     pub fn new(inner: Arc<dyn Store>, own_quota: u64) -> Self {
         let budget = Budget { usage: Usage::of(&inner.view(), &Members::default(), own_quota), overrun: None };
-        Self { inner, own_quota, accounts: Mutex::new(Accounts { budget, in_flight: Cost::default() }) }
+        Self {
+            inner,
+            own_quota,
+            accounts: Mutex::new(Accounts { budget, in_flight: Cost::default(), throttle: Throttle::default() }),
+        }
     }
 
     /// Adopts the limits that the members have published. Only call it once this master has caught up.
@@ -54,6 +61,16 @@ impl QuotaStore {
         }
     }
 
+    /// Throttles writes once the counter `logged` reaches `limit`.
+    pub(super) fn limit_writes(&self, logged: Arc<AtomicU64>, limit: u64) {
+        self.accounts.lock().throttle.set_limit(logged, limit);
+    }
+
+    /// See [`Throttle::refill`].
+    pub(super) fn refill(&self, bytes: u64) {
+        self.accounts.lock().throttle.refill(bytes);
+    }
+
     /// The usage at the last refresh.
     pub fn usage(&self) -> Usage {
         self.accounts.lock().budget.usage.clone()
@@ -63,7 +80,9 @@ impl QuotaStore {
         let mut accounts = self.accounts.lock();
         // Under the lock, so that each earlier write is in the view or still in flight.
         let view = self.inner.view();
-        let cost = accounts.budget.admit(&view, accounts.in_flight, txn)?;
+        let in_flight = accounts.in_flight;
+        let cost = accounts.budget.admit(&view, in_flight, txn)?;
+        accounts.throttle.admit(in_flight.written, cost.written, || write_class(&view, txn))?;
         accounts.in_flight.growth += cost.growth;
         accounts.in_flight.written += cost.written;
         drop(accounts);

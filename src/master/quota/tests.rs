@@ -164,3 +164,32 @@ async fn rewrites_wait_for_the_compaction_of_history() {
     f.compact().await;
     f.patch(&map, data("d", 300_000)).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_used_up_allowance_slows_tenants_and_spares_deletes_and_heartbeats() {
+    let f = Fixture::new().await;
+    let (map, held, node) = (core("configmaps", "a"), core("configmaps", "held"), core("nodes", "n1"));
+    let mut object = data("a", 100_000);
+    f.create(&map, object.clone()).await.unwrap();
+    object["metadata"] = json!({ "finalizers": ["example.com/a"] });
+    f.create(&held, object).await.unwrap();
+    f.create(&node, json!({})).await.unwrap();
+
+    f.store.limit_writes(Arc::default(), 0);
+    let refused = f.patch(&map, data("b", 100_000)).await.unwrap_err();
+    assert!(refused.code == 429 && refused.message.contains("reclaims disk space"), "{refused}");
+    f.delete(&held).await;
+    assert_eq!(f.patch(&held, data("b", 100_000)).await.unwrap_err().code, 429);
+    let ready = json!({ "status": { "conditions": [{ "type": "Ready", "status": "True" }] } });
+    f.patch(&node.part(Subresource::Status), ready).await.unwrap();
+
+    f.store.refill(10_000);
+    f.patch(&map, data("b", 100_000)).await.unwrap();
+    f.store.refill(10_000);
+    assert_eq!(f.patch(&map, data("c", 100_000)).await.unwrap_err().code, 429);
+    f.create(&core("configmaps", "small"), data("a", 10)).await.unwrap();
+    f.delete(&map).await;
+
+    f.store.limit_writes(Arc::default(), MIB);
+    f.create(&map, data("c", 100_000)).await.unwrap();
+}

@@ -33,6 +33,15 @@ impl Copies {
         Ok(self.directory.next_snapshot())
     }
 
+    /// See [`Copier::defragment`].
+    pub(super) fn defragment(&self) -> io::Result<()> {
+        (self.copier().defragment)()
+    }
+
+    pub(super) fn next_snapshot(&self) -> u64 {
+        self.directory.next_snapshot()
+    }
+
     /// Copies at least what was written before; all of it is on disk too.
     pub(super) fn make(&self) -> io::Result<Current> {
         let directory = self.directory.new_snapshot();

@@ -9,6 +9,8 @@ pub(crate) struct Copier {
     pub(crate) copy: Box<CopyTo>,
     /// Writes all of it anew: nothing is left in its files of what was overwritten or removed before.
     pub(crate) compact: Box<dyn Fn() -> io::Result<()> + Send + Sync>,
+    /// Like `compact`, but needs free space for only one copy, and leaves the work to a compaction that is due anyway.
+    pub(crate) defragment: Box<dyn Fn() -> io::Result<()> + Send + Sync>,
 }
 
 /// Copies a database into the directory of a name.

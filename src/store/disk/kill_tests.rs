@@ -185,14 +185,14 @@ impl Engine for EndingEngine {
     }
 
     fn copier(&self) -> Copier {
-        let (Copier { copy, compact }, end) = (self.0.copier(), self.1.clone());
+        let (Copier { copy, compact, defragment }, end) = (self.0.copier(), self.1.clone());
         let copy = move |name: &str| {
             end.step();
             copy(name)?;
             end.step();
             Ok(())
         };
-        Copier { copy: Box::new(copy), compact }
+        Copier { copy: Box::new(copy), compact, defragment }
     }
 }
 

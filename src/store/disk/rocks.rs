@@ -47,7 +47,8 @@ impl Rocks {
 
 impl Engines for Rocks {
     fn open(&self, name: &str) -> io::Result<Box<dyn Engine>> {
-        let mut options = Options::default();
+        // Preallocation reserves the size of a compaction's input, and would take space that the log needs on a tight disk.
+        let mut options = Options::default().get_options_from_string("allow_fallocate=false").map_err(broken)?;
         options.create_if_missing(true);
         options.set_write_buffer_size(64 << 20);
         options.set_ratelimiter(RATE, REFILL, FAIRNESS);
@@ -116,6 +117,8 @@ impl Engine for Database {
             let copied = Checkpoint::new(&*db).and_then(|checkpoint| checkpoint.create_checkpoint(root.join(name)));
             copied.map_err(broken)
         };
+        let defragmented = open.clone();
+        let defragment = move || defragment(&*defragmented()?);
         let compact = move || {
             let db = open()?;
             db.flush().map_err(broken)?;
@@ -125,8 +128,24 @@ impl Engine for Database {
             db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
             Ok(())
         };
-        Copier { copy: Box::new(copy), compact: Box::new(compact) }
+        Copier { copy: Box::new(copy), compact: Box::new(compact), defragment: Box::new(defragment) }
     }
+}
+
+/// Writes each record once. A snapshot keeps the old files meanwhile, so a second pass would need room for two more copies.
+fn defragment(db: &DB) -> io::Result<()> {
+    let flushed = || db.property_int_value("rocksdb.num-files-at-level0").map_err(broken);
+    let is_due = |files: Option<u64>| files.is_some_and(|files| files >= u64::from(FLUSHED.unsigned_abs()));
+    if is_due(flushed()?) {
+        return Ok(());
+    }
+    db.flush().map_err(broken)?;
+    if !is_due(flushed()?) {
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
+    }
+    Ok(())
 }
 
 struct Pending(WriteBatch);

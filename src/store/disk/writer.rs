@@ -114,6 +114,17 @@ impl Disk {
         rt::blocking(move || copies.compact()).await?
     }
 
+    /// See [`Copies::defragment`].
+    pub(crate) async fn defragment(&self) -> io::Result<()> {
+        let copies = self.copies.clone();
+        rt::blocking(move || copies.defragment()).await?
+    }
+
+    /// Snapshots that begin from now on have at least this number.
+    pub(crate) fn next_snapshot(&self) -> u64 {
+        self.copies.next_snapshot()
+    }
+
     fn stopped(&self) -> io::Error {
         io::Error::other(self.alarm.reason().unwrap_or_else(|| "the state's writer has stopped".into()))
     }

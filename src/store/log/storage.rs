@@ -219,6 +219,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             known.committed
         };
         self.shared.waiting.fetch_add(bytes, Ordering::Relaxed);
+        self.shared.metrics.logged_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         self.send(Write::Append { entries, bytes, committed, done: callback })
     }
 

@@ -50,7 +50,7 @@ impl Limits {
         Self {
             keep: 0,
             snapshot_bytes: self.snapshot_bytes.min(segment_bytes),
-            log_bytes: self.log_bytes.min(segment_bytes * 8),
+            log_bytes: (self.log_bytes / 4).min(segment_bytes * 8),
         }
     }
 }
@@ -109,7 +109,8 @@ pub(crate) async fn compact_log(core: Weak<Core>, tree: Arc<dyn Tree>, segment_b
         let every = core.config.snapshot_every;
         let limits =
             Limits { keep: every / 2, snapshot_bytes: core.config.snapshot_bytes, log_bytes: core.config.log_bytes };
-        let limits = if core.short_log.load(Ordering::Relaxed) { limits.shortened(segment_bytes) } else { limits };
+        let short = core.short_log.load(Ordering::Relaxed);
+        let limits = if short { limits.shortened(segment_bytes) } else { limits };
         let plan = plan(look(raft, bytes), limits);
         // What ended meanwhile has said why.
         if plan.snapshot {
@@ -117,6 +118,10 @@ pub(crate) async fn compact_log(core: Weak<Core>, tree: Arc<dyn Tree>, segment_b
         }
         if let Some(before) = plan.purge {
             let _ = raft.trigger().purge_log(before - 1).await;
+        }
+        // Purged segments are otherwise removed by later writes, which may be waiting for that space.
+        if let Some(log) = core.door.log().filter(|_| short && bytes > 0) {
+            let _ = log.renew(false).await;
         }
     }
 }

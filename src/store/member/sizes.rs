@@ -27,6 +27,10 @@ impl Sizes {
         self.0[1]
     }
 
+    pub(crate) fn snapshots(self) -> u64 {
+        self.0[2]
+    }
+
     pub(crate) fn by_directory(self) -> impl Iterator<Item = (&'static str, u64)> {
         DIRECTORIES.into_iter().zip(self.0)
     }

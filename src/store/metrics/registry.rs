@@ -1,6 +1,7 @@
 //! All that one member counts.
 
 use crate::metrics::{Histogram, Text};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Where requests wait, within bounds.
@@ -34,6 +35,8 @@ pub(crate) struct Metrics {
     pub(crate) snapshot: Histogram,
     /// Entries written to the log.
     pub(crate) appended: AtomicU64,
+    /// Bytes of entries handed to the log.
+    pub(crate) logged_bytes: Arc<AtomicU64>,
     /// Entries applied.
     pub(crate) applied: AtomicU64,
     /// Requests of other members to append, with and without entries.

@@ -154,7 +154,7 @@ impl Engine for SimEngine {
         let copy = move |name: &str| copied()?.lock().copy(name);
         // A table holds what counts, and the one before goes.
         let compact = move || open()?.lock().flush();
-        Copier { copy: Box::new(copy), compact: Box::new(compact) }
+        Copier { copy: Box::new(copy), compact: Box::new(compact.clone()), defragment: Box::new(compact) }
     }
 }
 
