@@ -2,6 +2,7 @@
 
 use crate::config::PeerTls;
 use crate::peers::grpc::PEER;
+use crate::peers::grpc::handshake_log::HandshakeLog;
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::AsFd;
@@ -60,9 +61,10 @@ impl Sorting {
     /// Accepts until it is dropped.
     pub(super) async fn run(self, listener: TcpListener) {
         let mut shaking: VecDeque<AbortHandle> = VecDeque::new();
+        let log = Arc::new(HandshakeLog::default());
         loop {
             match listener.accept().await {
-                Ok((connection, _)) => {
+                Ok((connection, from)) => {
                     shaking.retain(|other| !other.is_finished());
                     if shaking.len() >= self.places
                         && let Some(longest) = shaking.pop_front()
@@ -71,10 +73,10 @@ impl Sorting {
                     }
                     let handshake = tokio::spawn(shake(self.config.clone(), self.patience, connection));
                     shaking.push_back(handshake.abort_handle());
-                    let sorting = self.clone();
+                    let (sorting, log) = (self.clone(), log.clone());
                     tokio::spawn(async move {
                         if let Err(error) = sorting.sort(handshake).await {
-                            tracing::debug!(%error, "a connection to the peer port did not begin");
+                            log.failed(from.ip(), &error);
                         }
                     });
                 }
@@ -162,6 +164,41 @@ mod tests {
         let own = rcgen::generate_simple_self_signed(["m1".to_owned()]).unwrap();
         let certificate = own.cert.pem();
         PeerTls { ca: certificate.clone(), certificate, key: own.signing_key.serialize_pem() }
+    }
+
+    struct LogLines(mpsc::UnboundedSender<String>);
+
+    impl io::Write for LogLines {
+        fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+            let _ = self.0.send(String::from_utf8_lossy(line).into_owned());
+            Ok(line.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn an_expired_client_certificate_is_logged_as_a_warning() {
+        let (lines, mut logged) = mpsc::unbounded_channel();
+        let warnings = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN);
+        let _default = tracing::subscriber::set_default(warnings.with_writer(move || LogLines(lines.clone())).finish());
+        let tls = tls();
+        let (sorting, _of_peers, _of_others) = Sorting::new(&tls, Handle::current()).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let member = Member { name: "m1".into(), address: listener.local_addr().unwrap().to_string() };
+        let running = tokio::spawn(sorting.run(listener));
+
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::new(["n1".to_owned()]).unwrap();
+        params.not_after = rcgen::date_time_ymd(2000, 1, 1);
+        let expired = PeerTls { certificate: params.self_signed(&key).unwrap().pem(), key: key.serialize_pem(), ..tls };
+        let connector = PeerConnector::new(&expired, &member, (HANDSHAKE, HANDSHAKE), |_| ()).unwrap();
+        let _connection = connector.connect().await;
+        let line = tokio::time::timeout(Duration::from_secs(30), logged.recv()).await.unwrap().unwrap();
+        assert!(line.contains("127.0.0.1") && line.to_lowercase().contains("expired"), "{line}");
+        running.abort();
     }
 
     #[tokio::test]

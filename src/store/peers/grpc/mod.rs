@@ -3,6 +3,7 @@
 mod accept;
 mod clients;
 mod connector;
+mod handshake_log;
 mod identity;
 mod peer;
 mod port;
