@@ -31,6 +31,11 @@ impl Revocation {
     pub fn key(role: Role, host: &str) -> String {
         format!("{}.{host}", role_name(role))
     }
+
+    /// [`Revocation::key`] of a master.
+    pub fn master_key(host: &str) -> String {
+        Self::key(Role::Master, host)
+    }
 }
 
 /// The fields of a member's record that matter here.

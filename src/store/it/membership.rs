@@ -1,6 +1,7 @@
 //! Members that come and go while the store is written.
 
 use crate::harness::{Cluster, committed, create, here, key};
+use raftsman_state::{Body, Key, Op, Resource, Txn};
 use raftsman_store::RaftStore;
 use raftsman_store::border::{Change, ChangeError, Store, StoreError};
 use std::sync::Arc;
@@ -328,4 +329,34 @@ async fn a_leader_that_dies_in_the_middle_of_a_change_leaves_nothing_half_done()
             leader_dies_in(what, Duration::from_millis(delay)).await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_superseded_certificate_is_refused_unless_its_member_is_still_being_replaced() {
+    let mut cluster = Cluster::start(1, |_| {}).await;
+    let [first, second, third] = [(2, None), (3, None), (4, Some(3))].map(|(id, replaces)| {
+        let host = cluster.host_named(id, "twin".into());
+        Change::Add {
+            name: host.name,
+            address: host.address.to_string(),
+            voter: false,
+            replaces,
+            key: format!("k{id}"),
+        }
+    });
+    cluster.change(first).await;
+    cluster.change(remove(2)).await;
+    cluster.change(second).await;
+    cluster.run(3).await;
+    cluster.ready(3).await;
+
+    // The harness dates its certificates 1975.
+    let key = Key::new(&Resource::from("raftsman.io/revocations"), "", "master.twin");
+    let op = Op::Put { key, meta: Arc::default(), body: Body::plain(r#"{"issuedUntil": 1000000000000}"#) };
+    cluster.store(1).propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
+    assert!(cluster.store(3).read().await.is_err());
+
+    cluster.change(third).await;
+    cluster.ready(3).await;
+    cluster.store(3).read().await.unwrap();
 }

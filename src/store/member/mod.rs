@@ -28,7 +28,7 @@ pub(crate) use duties::{compact_history, watch_health};
 pub(crate) use forward::{Attempt, Forwarding, serve_forwarding};
 pub(crate) use leading::follow_leadership;
 pub(crate) use lease::Lease;
-pub(crate) use membership::{RESOURCE as MEMBERS, is_gone, is_gone_by_name, tend_members, to_vote};
+pub(crate) use membership::{RESOURCE as MEMBERS, is_gone, is_gone_by_name, is_superseded, tend_members, to_vote};
 pub use membership::{last_member_id, was_removed};
 pub(crate) use origins::Origins;
 pub(crate) use own_writes::OwnWrites;

@@ -1,9 +1,10 @@
 //! Whom a member listens to. A certificate of a master is not enough: its host must be a member, or one that this member
 //! has not heard of yet.
 
-use crate::member::{is_gone, is_gone_by_name};
+use crate::member::{is_gone, is_gone_by_name, is_superseded};
 use crate::peers::{Door, Refusal};
 use openraft::async_runtime::watch::WatchReceiver;
+use raftsman_pki::HostIdentity;
 
 /// Who asks, as its request says and its certificate proves.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -12,6 +13,8 @@ pub(crate) struct Caller {
     pub(crate) member: u64,
     /// The names that its certificate carries.
     pub(crate) names: Vec<String>,
+    /// The host that its certificate was issued to.
+    pub(crate) host: Option<HostIdentity>,
 }
 
 impl Caller {
@@ -59,13 +62,22 @@ impl Door {
             let named = present.nodes().any(|(_, member)| caller.carries(&member.name));
             (name, committed, named, present.nodes().next().is_none())
         };
-        if name.as_ref().is_some_and(|name| caller.carries(name)) {
+        let view = self.published().view();
+        let member = name.as_ref().is_some_and(|name| caller.carries(name)).then_some(caller.member);
+        let superseded = caller.host.as_ref().filter(|host| is_superseded(&view, host, member));
+        if member.is_some() && superseded.is_none() {
             return Ok(());
         }
-        let view = self.published().view();
         let gone = name.is_none() && !committed && is_gone(&view, caller.member);
         if gone || (!named && caller.names.iter().any(|name| is_gone_by_name(&view, name))) {
             return Err(Refusal::Removed(format!("member {} was removed from this cluster", caller.member)));
+        }
+        if let Some(host) = superseded {
+            return Err(Refusal::Denied(format!(
+                "this certificate of master {} was superseded when another host joined under that name; join again, or issue \
+                 a new one with `raftsman pki issue`",
+                host.name
+            )));
         }
         match asked {
             Asked::ByRaft => Ok(()),

@@ -112,7 +112,7 @@ pub(crate) struct SimTransport {
 impl SimTransport {
     /// Of a member whose certificate carries this name.
     pub(crate) fn new(network: Arc<SimNetwork>, member: u64, name: String) -> Self {
-        Self { network, caller: Caller { member, names: vec![name] }, lineage: Arc::default() }
+        Self { network, caller: Caller { member, names: vec![name], host: None }, lineage: Arc::default() }
     }
 }
 

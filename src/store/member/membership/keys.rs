@@ -1,7 +1,8 @@
 //! Hosts that joined, by the keys with which they asked. A key outlives a membership, ids do not.
 
 use crate::member::membership::record::{Record, Wants, records};
-use raftsman_state::View;
+use raftsman_pki::{HostIdentity, REVOCATIONS, Revocation};
+use raftsman_state::{Key, Resource, View};
 
 /// The highest id that any member has or had; 0 if none is known. Later members have higher ones.
 pub fn last_member_id(view: &View) -> u64 {
@@ -14,6 +15,24 @@ pub fn was_removed(view: &View, key: &str, past: u64) -> bool {
     let own = |record: &&Record| !key.is_empty() && record.key == key && record.id > past;
     let mut own = records.values().map(|(record, _)| record).filter(own).peekable();
     own.peek().is_some() && own.all(|record| record.wants == Wants::Gone)
+}
+
+/// A master of this host's name was removed, and another host has joined under the name since the certificate was issued.
+///
+/// `member` is the caller's id, if a current member has that id and this name. One that is being replaced under its own name keeps its certificate
+/// until it is removed: the quorum may depend on it.
+pub(crate) fn is_superseded(view: &View, host: &HostIdentity, member: Option<u64>) -> bool {
+    let key = Key::new(&Resource::from(REVOCATIONS), "", &Revocation::master_key(&host.name));
+    let Some(stored) = view.get(&key) else { return false };
+    if serde_json::from_slice::<Revocation>(&stored.json)
+        .is_ok_and(|revocation| host.issued_at > revocation.issued_until)
+    {
+        return false;
+    }
+    let records = records(view);
+    let named = || records.values().map(|(record, _)| record).filter(|record| record.name == host.name);
+    let is_outgoing = member.is_some_and(|id| named().any(|record| record.id > id));
+    !is_outgoing && named().any(|record| record.wants == Wants::Gone)
 }
 
 #[cfg(test)]

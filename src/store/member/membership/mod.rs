@@ -13,6 +13,7 @@ mod plan;
 mod record;
 mod tend;
 
+pub(crate) use keys::is_superseded;
 pub use keys::{last_member_id, was_removed};
 pub(crate) use record::{RESOURCE, is_gone, is_gone_by_name, to_vote};
 pub(crate) use tend::tend_members;

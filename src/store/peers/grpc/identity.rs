@@ -1,6 +1,7 @@
 //! Who is at the other end of a connection.
 
 use crate::peers::Caller;
+use raftsman_pki::HostIdentity;
 use tonic::{Request, Status};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
@@ -20,7 +21,8 @@ pub fn require_organisation<T>(request: &Request<T>, organisation: &str) -> Resu
 pub(super) fn caller<T>(request: &Request<T>, organisation: &str) -> Result<Caller, Status> {
     let names = names(request, organisation)?;
     let member = request.metadata().get(super::MEMBER).and_then(|id| id.to_str().ok()?.parse().ok());
-    Ok(Caller { member: member.unwrap_or(0), names })
+    let host = request.peer_certs().and_then(|certificates| HostIdentity::from_der(certificates.first()?.as_ref()));
+    Ok(Caller { member: member.unwrap_or(0), names, host })
 }
 
 /// The names that the client's certificate carries.
