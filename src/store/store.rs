@@ -65,6 +65,7 @@ impl RaftStore {
     pub async fn open(config: StoreConfig) -> Result<Arc<Self>, StoreError> {
         config.check().map_err(StoreError::Storage)?;
         let lock = DirectoryLock::take(&config.data_dir).map_err(storage)?;
+        crate::backup::check_complete(&config.data_dir)?;
         let environment = Environment::real(&config)?;
         let store = Self::open_in(config, environment).await?;
         *store.lock.lock() = Some(lock);

@@ -2,9 +2,11 @@
 
 use crate::serve::own_store;
 use crate::{MasterError, Pems};
-use raftsman_api::config::HostConfig;
+use ipnet::IpNet;
+use raftsman_api::config::{HostConfig, NetworkConfig, PerFamily};
 use raftsman_backup::Reader;
 use raftsman_store::Restored;
+use serde::Deserialize;
 use std::io::Read;
 
 /// Makes this host, which must not have run yet, the first master of a new cluster that holds what a backup holds. The other
@@ -14,7 +16,62 @@ use std::io::Read;
 /// # Errors
 /// What is in the way; nothing was changed then.
 pub async fn restore<R: Read>(config: &HostConfig, reader: &mut Reader<R>) -> Result<Restored, MasterError> {
+    check_ranges(&reader.manifest().network, &config.network).map_err(MasterError::Store)?;
     let pems = Pems::read(&config.pki)?;
     let store = own_store(config, &pems)?;
     raftsman_store::restore(&store, reader).await.map_err(|error| MasterError::Store(error.to_string()))
+}
+
+/// The configured ranges must contain those of the backup: its Services and Nodes keep their addresses.
+fn check_ranges(saved: &str, configured: &NetworkConfig) -> Result<(), String> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Ranges {
+        pod_cidr: PerFamily<IpNet>,
+        service_cidr: PerFamily<IpNet>,
+    }
+    // A backup need not record them.
+    let Ok(ranges) = serde_json::from_str::<Ranges>(saved) else { return Ok(()) };
+    for (field, saved, configured) in [
+        ("podCidr", ranges.pod_cidr, configured.pod_cidr),
+        ("serviceCidr", ranges.service_cidr, configured.service_cidr),
+    ] {
+        if !saved.iter().all(|saved| configured.iter().any(|range| range.contains(saved))) {
+            return Err(format!(
+                "network.{field} is {configured}, but the objects in the backup have addresses in {saved}: configure that \
+                 range on all hosts, then restore again"
+            ));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use raftsman_backup::{Manifest, write_view};
+    use raftsman_state::State;
+    use serde_json::json;
+
+    #[tokio::test]
+    async fn a_backup_with_other_ranges_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let config: HostConfig = serde_json::from_value(json!({
+            "cluster": "c", "clusterId": "c-1", "name": "m1", "roles": ["master"], "address": "10.0.0.1",
+            "dataDir": directory.path(), "pki": { "dir": directory.path().join("pki") },
+            "masters": [{ "name": "m1", "id": 1, "address": "10.0.0.1" }],
+        }))
+        .unwrap();
+        let saved = |pods: &str, services: &str| json!({ "podCidr": pods, "serviceCidr": services }).to_string();
+        let manifest = Manifest { network: saved("10.244.0.0/16", "10.97.0.0/16"), ..Manifest::default() };
+        let file = write_view(Vec::new(), manifest, &State::default().view(), &[], None).unwrap().0;
+        let refused = restore(&config, &mut Reader::open(&file[..], None).unwrap()).await.unwrap_err().to_string();
+        assert!(refused.contains("network.serviceCidr") && refused.contains("10.97.0.0/16"), "{refused}");
+
+        assert!(check_ranges(&saved("10.244.0.0/16,fd00::/56", "10.96.0.0/16"), &config.network).is_err());
+        for accepted in [json!(config.network).to_string(), saved("10.244.0.0/17", "10.96.0.0/24"), String::new()] {
+            assert_eq!(check_ranges(&accepted, &config.network), Ok(()));
+        }
+    }
 }

@@ -7,4 +7,5 @@ mod recover;
 mod restore;
 
 pub use recover::{RecoverPlan, Recovery};
+pub(crate) use restore::check_complete;
 pub use restore::{Restored, restore};

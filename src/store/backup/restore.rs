@@ -9,6 +9,7 @@ use super::offline::{Offline, storage};
 use crate::border::StoreError;
 use crate::config::StoreConfig;
 use crate::disk::{AppliedEntry, Progress};
+use crate::files::DirectoryLock;
 use crate::lineage;
 use crate::member::MEMBERS;
 use crate::peers::{Identity, Transport};
@@ -27,6 +28,9 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// Objects that are written at once.
 const BATCH: usize = 1000;
 
+/// Holds a restore in progress within a data directory that exists already.
+const STAGING: &str = "restoring";
+
 /// What was restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
@@ -44,15 +48,32 @@ pub struct Restored {
 /// The directory holds something, the backup is not whole, or the disk fails; the directory is as it was then.
 pub async fn restore<R: Read>(config: &StoreConfig, reader: &mut Reader<R>) -> Result<Restored, StoreError> {
     unused(&config.data_dir)?;
-    let staging = beside(&config.data_dir);
+    // A directory that exists may be a mount point or a symbolic link, which a rename cannot replace.
+    let exists = config.data_dir.is_dir();
+    let _lock = exists.then(|| DirectoryLock::take(&config.data_dir)).transpose().map_err(storage)?;
+    let staging = if exists { config.data_dir.join(STAGING) } else { beside(&config.data_dir) };
     clear(&staging)?;
     let done = fill(&StoreConfig { data_dir: staging.clone(), ..config.clone() }, reader).await;
-    let moved = done.and_then(|restored| put_in_place(&staging, &config.data_dir).map(|()| restored));
-    if moved.is_err() {
-        // The first error counts.
-        let _ = clear(&staging);
+    // The first error counts.
+    let discard = |_: &StoreError| drop(clear(&staging));
+    let restored = done.inspect_err(discard)?;
+    if exists {
+        move_up(&staging, &config.data_dir)?;
+    } else {
+        put_in_place(&staging, &config.data_dir).inspect_err(discard)?;
     }
-    moved
+    Ok(restored)
+}
+
+/// Refuses a data directory that an interrupted restore has left incomplete.
+pub(crate) fn check_complete(path: &Path) -> Result<(), StoreError> {
+    if !path.join(STAGING).exists() {
+        return Ok(());
+    }
+    Err(StoreError::Storage(format!(
+        "a restore into {} was interrupted: empty that directory and restore again",
+        path.display()
+    )))
 }
 
 async fn fill<R: Read>(config: &StoreConfig, reader: &mut Reader<R>) -> Result<Restored, StoreError> {
@@ -157,7 +178,9 @@ fn backup(error: BackupError) -> StoreError {
 fn unused(path: &Path) -> Result<(), StoreError> {
     let held = match std::fs::read_dir(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        listed => listed.and_then(|mut entries| entries.next().transpose()),
+        listed => {
+            listed.and_then(|mut entries| entries.find(|entry| !entry.as_ref().is_ok_and(holds_no_data)).transpose())
+        }
     };
     match held {
         Ok(None) => Ok(()),
@@ -167,6 +190,11 @@ fn unused(path: &Path) -> Result<(), StoreError> {
         ))),
         Err(error) => Err(StoreError::Storage(format!("data directory {}: {error}", path.display()))),
     }
+}
+
+/// A fresh file system has `lost+found`.
+fn holds_no_data(entry: &std::fs::DirEntry) -> bool {
+    entry.file_name() == "lost+found" || entry.file_name() == STAGING
 }
 
 fn beside(path: &Path) -> PathBuf {
@@ -184,7 +212,20 @@ fn clear(path: &Path) -> Result<(), StoreError> {
     }
 }
 
-/// Over the empty directory that may be there.
+/// Moves the contents of `staging` into its parent. `staging` goes last, so that [`check_complete`] detects an interruption.
+fn move_up(staging: &Path, path: &Path) -> Result<(), StoreError> {
+    let moved = || -> std::io::Result<()> {
+        for entry in std::fs::read_dir(staging)?.collect::<Result<Vec<_>, _>>()? {
+            std::fs::rename(entry.path(), path.join(entry.file_name()))?;
+        }
+        let directory = std::fs::File::open(path)?;
+        directory.sync_all()?;
+        std::fs::remove_dir(staging)?;
+        directory.sync_all()
+    };
+    moved().map_err(|error| StoreError::Storage(format!("{}: {error}; empty it and restore again", path.display())))
+}
+
 fn put_in_place(staging: &Path, path: &Path) -> Result<(), StoreError> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     std::fs::rename(staging, path)

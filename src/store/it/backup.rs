@@ -5,7 +5,7 @@ use raftsman_backup::{Manifest, Reader, write_view};
 use raftsman_state::Op;
 use raftsman_state::{Outcome, Resource, Txn, View};
 use raftsman_store::border::{Store, StoreError};
-use raftsman_store::{Recovery, restore};
+use raftsman_store::{RaftStore, Recovery, restore};
 use std::time::Duration;
 
 /// What clients see.
@@ -206,4 +206,27 @@ async fn a_survivor_becomes_a_cluster_and_takes_the_others_in_again() {
     tokio::time::timeout(Duration::from_secs(20), voting).await.expect("three voters");
     cluster.crash(1).await;
     assert!(committed(&cluster.store(2).propose(create("without the survivor", "x")).await.unwrap()));
+}
+
+/// Like a mount point, a symbolic link cannot be replaced by renaming a directory.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_is_restored_into_a_directory_that_cannot_be_replaced() {
+    let mut cluster = Cluster::start(1, |_| {}).await;
+    cluster.store(1).propose(put("kept", "x")).await.unwrap();
+    let file = saved(&cluster.store(1).read().await.unwrap());
+    crash_all(&mut cluster).await;
+    wipe(&cluster, 1);
+    let disk = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink(disk.path(), cluster.directory(1)).unwrap();
+    for left in ["lost+found", "restoring"] {
+        std::fs::create_dir(disk.path().join(left)).unwrap();
+    }
+    let refused = RaftStore::open(cluster.config(1)).await.map(drop).unwrap_err();
+    assert!(refused.to_string().contains("was interrupted"), "{refused}");
+
+    restore(&cluster.config(1), &mut Reader::open(&file[..], None).unwrap()).await.unwrap();
+    cluster.run(1).await;
+    cluster.ready(1).await;
+    assert!(cluster.store(1).read().await.unwrap().get(&key("kept")).is_some());
+    crash_all(&mut cluster).await;
 }
