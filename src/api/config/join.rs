@@ -15,6 +15,9 @@ pub struct JoinRequest {
     pub name: String,
     /// Its address, reached by all others.
     pub address: IpAddr,
+    /// Its address of the other family. Masters that are older than this field refuse it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_address: Option<IpAddr>,
     /// What it is to be.
     pub role: Role,
     /// A master that only learns, until somebody promotes it.
@@ -24,6 +27,13 @@ pub struct JoinRequest {
     pub request: String,
     /// Its clock, in seconds since 1970: certificates and tokens lean on clocks that agree.
     pub time: i64,
+}
+
+impl JoinRequest {
+    /// The addresses that its certificate is to name.
+    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
+        std::iter::once(self.address).chain(self.second_address)
+    }
 }
 
 /// The answer.

@@ -76,6 +76,7 @@ pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>)
     let asked = JoinRequest {
         name: name.clone(),
         address,
+        second_address: options.second_address,
         role: options.role(),
         learner: options.learner,
         request: key.request.clone(),
@@ -126,7 +127,17 @@ async fn authority(server: &str, token: &JoinToken) -> anyhow::Result<String> {
 }
 
 async fn join(client: &MasterClient, token: &JoinToken, asked: &JoinRequest) -> anyhow::Result<Joined> {
-    patiently(|| client.ask(Method::POST, "/raftsman/v1/join", Some(&token.bearer), asked)).await
+    const PATH: &str = "/raftsman/v1/join";
+    match patiently(|| client.ask(Method::POST, PATH, Some(&token.bearer), asked)).await {
+        Err(error) if error.to_string().contains("unknown field `secondAddress`") => {
+            eprintln!(
+                "warning: the master runs an older version; this host's certificate will not name its second address"
+            );
+            let asked = JoinRequest { second_address: None, ..asked.clone() };
+            patiently(|| client.ask(Method::POST, PATH, Some(&token.bearer), &asked)).await
+        }
+        joined => joined,
+    }
 }
 
 /// Asks again while there is hope.

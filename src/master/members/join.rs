@@ -58,8 +58,6 @@ impl Gate {
             Role::Master => Some(self.add(asked, &grant, &key).await?),
             Role::Node => None,
         };
-        // Any master may carry the virtual address; no node does.
-        let vip = self.config.vip.filter(|_| asked.role == Role::Master);
         let members = self.facts.store.members().borrow().clone();
         let extra = match asked.role {
             Role::Master => super::names::shared(&self.facts.pems.cert, &self.config, &members),
@@ -68,7 +66,7 @@ impl Gate {
         let profile = HostProfile {
             name: asked.name.clone(),
             roles: vec![asked.role],
-            addresses: std::iter::once(asked.address).chain(vip).collect(),
+            addresses: place::certified(&self.config, asked),
             kubernetes: self.config.network.kubernetes_ip(),
             domain: self.config.network.domain.clone(),
             extra,
@@ -98,7 +96,13 @@ impl Gate {
         if RESERVED.contains(&asked.name.as_str()) {
             return Err(Status::bad_request(format!("name {:?} is every host's; take another", asked.name)));
         }
-        place::check(&self.config, asked.address)?;
+        asked.addresses().try_for_each(|address| place::check(&self.config, address))?;
+        if let Some(second) = asked.second_address.filter(|second| second.is_ipv4() == asked.address.is_ipv4()) {
+            return Err(Status::bad_request(format!(
+                "second address {second} is of the same family as {}",
+                asked.address
+            )));
+        }
         let off = asked.time.saturating_sub(jiff::Timestamp::now().as_second());
         if off.abs() > CLOCKS {
             return Err(Status::bad_request(format!(

@@ -16,6 +16,10 @@ pub fn check(config: &HostConfig, address: IpAddr) -> Result<(), Status> {
     if config.vip == Some(address) {
         return wrong("it is the control plane's virtual one");
     }
+    // Go's TLS clients take it for the IPv4 address, which the other checks would miss.
+    if address != address.to_canonical() {
+        return wrong("it is an IPv4-mapped address; give the IPv4 address itself");
+    }
     if address.is_loopback() || address.is_unspecified() || address.is_multicast() {
         return wrong("the others cannot reach it");
     }
@@ -28,6 +32,11 @@ pub fn check(config: &HostConfig, address: IpAddr) -> Result<(), Status> {
     Ok(())
 }
 
+/// The addresses in its certificate. Any master may carry the virtual address; no node does.
+pub fn certified(config: &HostConfig, asked: &JoinRequest) -> Vec<IpAddr> {
+    asked.addresses().chain(config.vip.filter(|_| asked.role == Role::Master)).collect()
+}
+
 /// Nobody else has its name or address. A master's own name is judged where members are changed, and it may take the place
 /// of the master of the name `replaces`.
 ///
@@ -37,7 +46,7 @@ pub fn free(view: &View, members: &Members, asked: &JoinRequest, replaces: Optio
     let node = asked.role == Role::Node;
     let other = |name: &str| name != asked.name && Some(name) != replaces;
     let taken_by = |name: &str, address: &str| {
-        let there = host_of(address) == Some(asked.address);
+        let there = asked.addresses().any(|own| host_of(address) == Some(own));
         if node { there || name == asked.name } else { there && other(name) }
     };
     if let Some(master) = members.all.iter().find(|master| taken_by(&master.name, &master.address)) {
@@ -52,10 +61,9 @@ pub fn free(view: &View, members: &Members, asked: &JoinRequest, replaces: Optio
                  name"
             )));
         }
-        if other(name) && has(&object.json, asked.address) {
+        if let Some(address) = asked.addresses().find(|address| other(name) && has(&object.json, *address)) {
             return Err(taken(format!(
-                "{} is the address of node {name:?}; `kubectl delete node {name}` first if that one is gone",
-                asked.address
+                "{address} is the address of node {name:?}; `kubectl delete node {name}` first if that one is gone"
             )));
         }
     }
@@ -109,6 +117,20 @@ mod tests {
     }
 
     #[test]
+    fn a_second_address_is_certified_and_checked_like_the_first() {
+        let asked: JoinRequest = serde_json::from_value(json!({
+            "name": "n1", "address": "fd00::7", "secondAddress": "10.0.0.2", "role": "node", "request": "", "time": 0,
+        }))
+        .unwrap();
+        let expected: [IpAddr; 2] = ["fd00::7", "10.0.0.2"].map(|text| text.parse().unwrap());
+        assert_eq!(certified(&config(), &asked), expected);
+        let master = MemberAt { id: 2, name: "m2".to_owned(), address: "10.0.0.2:6444".to_owned(), voter: true };
+        let refused = free(&State::default().view(), &Members { all: vec![master] }, &asked, None).unwrap_err();
+        assert_eq!(refused.code, 409);
+        assert_eq!(check(&config(), "::ffff:10.0.0.100".parse().unwrap()).unwrap_err().code, 400);
+    }
+
+    #[test]
     fn an_address_is_one_hosts() {
         let mut state = State::default();
         let body = json!({ "status": { "addresses": [{ "type": "InternalIP", "address": "10.0.0.8" }] } });
@@ -122,6 +144,7 @@ mod tests {
             let asked = JoinRequest {
                 name: name.to_owned(),
                 address: address.parse().unwrap(),
+                second_address: None,
                 role,
                 learner: false,
                 request: String::new(),
