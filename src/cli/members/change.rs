@@ -164,13 +164,23 @@ pub(super) async fn remove(options: &OneOptions) -> anyhow::Result<ExitCode> {
     let OneOptions { common, master } = options;
     let cluster = common.choice.open().await?;
     let change = json!({ "change": "remove", "member": id_of(&cluster, master).await? });
-    done(common, &cluster, change, &format!("master {master} is a member no more")).await
+    let code = done(common, &cluster, change, &format!("master {master} is a member no more")).await?;
+    warn_of_keys(master);
+    Ok(code)
+}
+
+fn warn_of_keys(master: &str) {
+    eprintln!(
+        "Warning: the machine of {master} keeps the cluster's keys (ca.key, sa.key), and whoever has them can issue \
+         credentials for any user or host. Wipe its disk once it has left. If it was compromised, build a new cluster with new keys."
+    );
 }
 
 pub(super) async fn replace(options: &ReplaceOptions) -> anyhow::Result<ExitCode> {
     let OneOptions { common, master } = &options.one;
     let cluster = common.choice.open().await?;
     let old = id_of(&cluster, master).await?;
+    warn_of_keys(master);
     if let Some(with) = &options.with {
         let change = json!({ "change": "replace", "member": old, "with": id_of(&cluster, with).await? });
         return done(common, &cluster, change, &format!("master {with} has the place of {master}")).await;
