@@ -43,6 +43,8 @@ impl Revocation {
 struct MemberRecord {
     name: String,
     wants: String,
+    #[serde(default)]
+    replaces: Option<u64>,
 }
 
 /// Why a certificate does not grant a role.
@@ -86,6 +88,12 @@ impl RevocationList {
         }
     }
 
+    /// A replacement under the same name that was removed before it took over. The master that it was to replace goes on.
+    fn is_abandoned(&self, record: &MemberRecord) -> bool {
+        let replaced = record.replaces.and_then(|id| self.members.get(&id.to_string()));
+        record.wants == "gone" && replaced.is_some_and(|old| old.name == record.name && old.wants != "gone")
+    }
+
     /// Checks that the certificate grants the role now.
     ///
     /// # Errors
@@ -95,7 +103,7 @@ impl RevocationList {
             return Err(Rejection::WrongRole(host.name.clone(), role_name(role)));
         }
         if role == Role::Master {
-            let named = self.members.values().filter(|record| record.name == host.name);
+            let named = self.members.values().filter(|record| record.name == host.name && !self.is_abandoned(record));
             let (removed, current): (Vec<_>, Vec<_>) = named.partition(|record| record.wants == "gone");
             // Only a removal ends a master's certificates. A restore drops the member records, so the original
             // certificates work again in the restored cluster.
@@ -139,6 +147,17 @@ mod tests {
         assert_eq!(list.check(&host(100), Role::Master), Ok(()));
         list.put(REVOCATIONS, "node.h", b"damaged");
         assert!(list.check(&host(101), Role::Node).is_err());
+    }
+
+    #[test]
+    fn a_master_keeps_its_certificate_when_its_replacement_is_abandoned() {
+        let mut list = RevocationList::default();
+        list.put(MEMBER_RECORDS, "2", br#"{"name": "h", "wants": "voter", "replaces": null}"#);
+        list.put(REVOCATIONS, "master.h", br#"{"issuedUntil": 100}"#);
+        list.put(MEMBER_RECORDS, "4", br#"{"name": "h", "wants": "gone", "replaces": 2}"#);
+        assert_eq!(list.check(&host(1), Role::Master), Ok(()));
+        list.put(MEMBER_RECORDS, "2", br#"{"name": "h", "wants": "gone"}"#);
+        assert_eq!(list.check(&host(1), Role::Master), Err(Rejection::Removed("h".to_owned())));
     }
 
     #[test]

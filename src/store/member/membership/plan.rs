@@ -253,7 +253,11 @@ impl Roster {
         let member = Member { name: name.clone(), address: address.clone() };
         let record = Record { id, name, address, wants, replaces, key: key.to_owned() };
         let write = (known != Some(&record)).then_some(Step::Write(record));
-        let steps = write.into_iter().chain([Step::Learn(id, member)]).collect();
+        // A founding member has no record. Without one, its name would count as removed if this replacement is abandoned.
+        let namesake = replaces.filter(|old| !self.records.contains_key(old) && self.name(*old) == member.name);
+        let role = |old: u64| if self.voters.contains(&old) { Wants::Voter } else { Wants::Learner };
+        let namesake = namesake.map(|old| self.record(old, role(old))).transpose()?.map(Step::Write);
+        let steps = namesake.into_iter().chain(write).chain([Step::Learn(id, member)]).collect();
         Ok(Plan { member: id, steps, advice: String::new() })
     }
 

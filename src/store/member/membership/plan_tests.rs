@@ -58,6 +58,13 @@ fn promote(member: u64) -> Change {
 }
 
 #[test]
+fn a_founder_gets_a_record_before_a_host_of_its_name_joins() {
+    let (name, address) = ("m2".into(), "10.0.0.9:6444".into());
+    let add = Change::Add { name, address, voter: true, replaces: Some(2), key: "k".into() };
+    assert_eq!(shown(&roster(&[1, 2, 3], &[], &[]), &add), "write 2 Voter write 4 Voter learn 4");
+}
+
+#[test]
 fn changes_and_what_they_take() {
     let three = roster(&[1, 2, 3], &[], &[]);
     let learner = roster(&[1, 2, 3], &[4], &[]);
