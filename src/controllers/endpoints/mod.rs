@@ -24,6 +24,8 @@ use raftsman_state::{Change, Object, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+const ZONE: &str = "topology.kubernetes.io/zone";
+
 /// The controllers of both kinds. What is known of Services' pods is kept once for both.
 pub fn of_services() -> (Endpoints, EndpointSlices) {
     let selects = |service: &Object| selected_labels(&*objects::decode::<Service>(service)?).map(Selector::from_map);
@@ -77,5 +79,5 @@ fn serving(pods: &[Arc<Object>]) -> impl Iterator<Item = member::Member> {
 /// A node's zone.
 fn zone(view: &View, node: &str) -> Option<String> {
     let node: &Object = view.get(&Key::new(&NODES, "", node))?;
-    node.meta.label("topology.kubernetes.io/zone").map(str::to_owned)
+    node.meta.label(ZONE).map(str::to_owned)
 }

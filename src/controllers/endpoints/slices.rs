@@ -2,10 +2,10 @@
 
 use super::kept::{self, Group, MANAGED_BY, Port, SERVICE_NAME, Slice};
 use super::member::{Member, family};
-use super::{is_headless, publishes_not_ready, selected_labels, services_of, serving, topology, zone};
-use crate::objects::{self, ENDPOINT_SLICES, NODES, SERVICES};
+use super::{ZONE, is_headless, publishes_not_ready, selected_labels, services_of, serving, topology, zone};
+use crate::objects::{self, ENDPOINT_SLICES, NODES, POD_NODE, SERVICES};
 use crate::selected::Selected;
-use crate::{Action, Controller, Now, Plan, WorkKey};
+use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone,
@@ -39,13 +39,18 @@ impl Controller for EndpointSlices {
             return slices.filter_map(|slice| service_of(slice)).collect();
         }
         if key.resource == *NODES {
+            let mut keys = Vec::new();
+            if changes_endpoints(change) {
+                keys = self.members.by(view, view.by_index(POD_NODE, key.name()));
+            }
             if !topology::matters(change) {
-                return Vec::new();
+                return keys;
             }
             let auto = |service: &&Arc<Object>| {
                 objects::decode::<Service>(service).is_some_and(|service| topology::is_auto(&service))
             };
-            return view.list(&SERVICES, None).filter(auto).map(|service| service.key.clone()).collect();
+            keys.extend(view.list(&SERVICES, None).filter(auto).map(|service| service.key.clone()));
+            return keys;
         }
         services_of(change, view, &self.members)
     }
@@ -73,7 +78,8 @@ impl Controller for EndpointSlices {
         }
         let pods = self.members.pods(view, key);
         let labels = labels(&service);
-        let mut groups = groups(view, &service, serving(&pods));
+        let members = serving(&pods).filter(|member| publishes_not_ready(&service) || !node_is_deleted(view, member));
+        let mut groups = groups(view, &service, members);
         let news = match topology::is_auto(&service) {
             true => topology::share_out(view, &mut groups, &held),
             false => Vec::new(),
@@ -102,6 +108,16 @@ impl Controller for EndpointSlices {
         }
         plan
     }
+}
+
+/// Whether a Node was created, deleted or moved to another zone.
+fn changes_endpoints(node: &Change) -> bool {
+    node.deleted || node.previous.as_ref().is_none_or(|before| before.meta.label(ZONE) != node.object.meta.label(ZONE))
+}
+
+/// A pod on a deleted Node has no route, but keeps its Ready condition until the pod garbage collector removes it.
+fn node_is_deleted(view: &View, member: &Member) -> bool {
+    member.node.as_deref().is_some_and(|node| view.get(&Key::new(&NODES, "", node)).is_none())
 }
 
 fn service_of(slice: &Object) -> Option<WorkKey> {

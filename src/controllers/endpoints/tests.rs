@@ -125,6 +125,7 @@ fn a_service_may_want_pods_that_are_not_ready() {
 #[test]
 fn slices_are_full_before_there_is_another_and_stay_as_they_are() {
     let mut cluster = Cluster::default();
+    cluster.put(node("n1", "a", "2"));
     let key = cluster.put(service(|_| {})).key.clone();
     for number in 1..=230 {
         cluster.put(pod(number, true));
@@ -208,6 +209,36 @@ fn only_changes_that_matter_wake_services() {
     assert_eq!(wakes(&cluster), std::slice::from_ref(&key));
     cluster.edit(&pod_key, |pod| set(pod, "metadata.labels.app", "other"));
     assert_eq!(wakes(&cluster), [key], "it was selected before");
+}
+
+#[test]
+fn pods_of_a_deleted_node_leave_the_slices_until_it_registers_again() {
+    use crate::Controller;
+    let mut cluster = Cluster::default();
+    let node_key = cluster.put(node("n1", "a", "2")).key.clone();
+    let service_key = cluster.put(service(|_| {})).key.clone();
+    cluster.put(pod(1, true));
+    settle(&mut cluster);
+    let wakes_service = |cluster: &Cluster| {
+        let view = cluster.view();
+        let last = view.changes_after(&NODES, 0).unwrap().last().unwrap().clone();
+        of_services().1.wants(&last, &view) == std::slice::from_ref(&service_key)
+    };
+    cluster.edit(&node_key, |node| set(node, "metadata.labels.rack", "7"));
+    assert!(!wakes_service(&cluster));
+
+    cluster.remove(&node_key);
+    assert!(wakes_service(&cluster));
+    settle(&mut cluster);
+    assert_eq!(conditions(&cluster), []);
+
+    cluster.put(node("n1", "a", "2"));
+    assert!(wakes_service(&cluster));
+    settle(&mut cluster);
+    assert_eq!(conditions(&cluster).len(), 1);
+
+    cluster.put(node("n1", "b", "2"));
+    assert!(wakes_service(&cluster));
 }
 
 /// For whom each endpoint is, by its address: zones, then nodes.

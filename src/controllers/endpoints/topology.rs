@@ -1,6 +1,7 @@
 //! `service.kubernetes.io/topology-mode: Auto`: endpoints are shared out among zones as their nodes' processors are, so that
 //! clients stay in their zone and no endpoint gets much more than the others.
 
+use super::ZONE;
 use super::kept::{Group, Slice};
 use super::slices::identity;
 use crate::objects::{self, NODES};
@@ -13,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 const MODE: &str = "service.kubernetes.io/topology-mode";
 /// What the mode was called first; it goes over the other.
 const HINTS: &str = "service.kubernetes.io/topology-aware-hints";
-const ZONE: &str = "topology.kubernetes.io/zone";
 /// Nodes with one of these do not count: few clients are there.
 const MASTERS: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 /// An endpoint may get so much more than its share.
