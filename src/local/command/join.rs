@@ -164,9 +164,27 @@ pub async fn remove(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()
             Err(failure) if failure.code() != Some(404) => return Err(failure.into()),
             _ => {}
         }
+        delete_pods(&api, name).await?;
     }
     cluster.remove(name);
     members::write(cluster)
+}
+
+/// Deletes the pods of a node that was powered off and erased. The pod garbage collector cannot know that, and waits for a
+/// deleted Node to register again.
+async fn delete_pods(api: &Cluster, node: &str) -> anyhow::Result<()> {
+    let pods = api.read(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")).await?;
+    for pod in wait::items(&pods) {
+        let metadata = &pod["metadata"];
+        let (Some(namespace), Some(name)) = (metadata["namespace"].as_str(), wait::name(pod)) else { continue };
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
+        let options = json!({ "gracePeriodSeconds": 0, "preconditions": { "uid": metadata["uid"] } });
+        match api.write(Method::DELETE, &path, "application/json", &options).await {
+            Err(failure) if !matches!(failure.code(), Some(404 | 409)) => return Err(failure.into()),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Puts a new host, of the same name, in the place of a master whose machine is lost.

@@ -30,6 +30,7 @@ pub async fn run(cluster: &LocalCluster, options: &RestartOptions) -> anyhow::Re
     masters(&cluster, &api, |line| raftsman_cli::outln!("{line}")).await?;
     for host in cluster.of(Role::Node) {
         here.again(host).await?;
+        wait::agent(&cluster, host, &here.namespaces, PATIENCE).await?;
         raftsman_cli::outln!("node {} started again", host.name);
     }
     wait::nodes(&cluster, &api, &here.namespaces, PATIENCE, &Progress::new()).await?;

@@ -5,14 +5,16 @@ use crate::host::{HostProcess, last_lines};
 use crate::net::Namespaces;
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::bail;
-use raftsman_api::config::Role;
+use raftsman_api::config::{Ports, Role};
 use raftsman_cli::connect::Cluster;
 use raftsman_cli::kubeconfig::Target;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+use tokio::net::TcpStream;
 
 const PAUSE: Duration = Duration::from_millis(100);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The cluster's API, by its own kubeconfig.
 pub async fn client(cluster: &LocalCluster) -> anyhow::Result<Cluster> {
@@ -74,6 +76,21 @@ pub async fn nodes(
         progress.update(&waiting.join(", "));
         pause(cluster, &all, namespaces, start, patience, "nodes", &waiting).await?;
     }
+}
+
+/// Until a node's agent accepts connections. Its Node stays Ready across a restart, so that says nothing.
+pub async fn agent(
+    cluster: &LocalCluster,
+    host: &LocalHost,
+    namespaces: &Namespaces,
+    timeout: Duration,
+) -> anyhow::Result<()> {
+    let start = Instant::now();
+    let address = (host.address, Ports::default().node);
+    while !matches!(tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_))) {
+        pause(cluster, &[host], namespaces, start, timeout, "nodes", std::slice::from_ref(&host.name)).await?;
+    }
+    Ok(())
 }
 
 async fn pause(
