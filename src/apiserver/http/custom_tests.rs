@@ -227,6 +227,9 @@ struct Converter(fn(&mut Value));
 impl crate::outside::Outside for Converter {
     async fn ask(&self, question: &crate::outside::Question) -> Result<Value, String> {
         let request = &question.body["request"];
+        if question.body["kind"] == "AdmissionReview" {
+            return Ok(annotate_with_spec(request));
+        }
         let version = request["desiredAPIVersion"].as_str().unwrap();
         let names = if version.ends_with("v2") { ["percent", "share"] } else { ["share", "percent"] };
         let objects = request["objects"].as_array().unwrap().iter().cloned().map(|mut object| {
@@ -241,6 +244,15 @@ impl crate::outside::Outside for Converter {
         self.0(&mut response);
         Ok(json!({ "response": response }))
     }
+}
+
+/// The response of a mutating webhook that records the `spec` that it was sent in the annotation `seen`.
+fn annotate_with_spec(request: &Value) -> Value {
+    use base64::Engine as _;
+    let seen = json!({ "seen": request["object"]["spec"].to_string() });
+    let patch = json!([{ "op": "add", "path": "/metadata/annotations", "value": seen }]);
+    let patch = base64::engine::general_purpose::STANDARD.encode(patch.to_string());
+    json!({ "response": { "uid": request["uid"], "allowed": true, "patchType": "JSONPatch", "patch": patch } })
 }
 
 /// A client of a server whose kind has a version v2 that a webhook converts.
@@ -280,6 +292,30 @@ async fn versions_that_differ_are_converted_by_a_webhook() {
     assert_eq!(patched.json()["spec"], json!({ "share": 6 }), "{}", patched.json());
     assert_eq!(c.get(&second).await["items"][0]["spec"], json!({ "share": 6 }));
     assert_eq!(c.get(SLAS).await["items"][0]["spec"], json!({ "percent": 6 }));
+}
+
+#[tokio::test]
+async fn a_mutating_webhook_for_another_version_loses_no_fields() {
+    let c = converting().await;
+    let configuration = json!({ "metadata": { "name": "hooks" }, "webhooks": [{
+        "name": "slas.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None", "matchPolicy": "Equivalent",
+        "clientConfig": { "url": "https://hooks.example.com/mutate" },
+        "rules": [{ "operations": ["CREATE"], "apiGroups": ["example.com"], "apiVersions": ["v2"], "resources": ["apislas"] }],
+    }] });
+    let hooks = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
+    assert_eq!(c.send("POST", hooks, &[JSON], configuration.to_string()).await.code, 201);
+    let create = async |name: &str| {
+        let object = json!({ "metadata": { "name": name }, "spec": { "percent": 5 } });
+        let made = c.send("POST", SLAS, &[JSON], object.to_string()).await.json();
+        assert_eq!(made["spec"], json!({ "percent": 5 }), "{made}");
+        made["metadata"]["annotations"]["seen"].clone()
+    };
+    assert_eq!(create("a").await, r#"{"share":5}"#);
+
+    let merge = ("content-type", "application/merge-patch+json");
+    let unconverted = r#"{"spec":{"conversion":{"strategy":"None","webhook":null}}}"#;
+    assert_eq!(c.send("PATCH", &format!("{DEFINITIONS}/apislas.example.com"), &[merge], unconverted).await.code, 200);
+    assert_eq!(create("b").await, r#"{"percent":5}"#);
 }
 
 #[tokio::test]

@@ -103,7 +103,7 @@ fn checked(original: &Value, mut converted: Value, version: &str) -> Result<Valu
 ///
 /// # Errors
 /// The webhook must be asked first, or cannot convert it.
-pub(super) fn converted(known: &Known<'_>, kind: &dyn Strategy, object: Value, version: &str) -> Result<Value, Halt> {
+pub(crate) fn converted(known: &Known<'_>, kind: &dyn Strategy, object: Value, version: &str) -> Result<Value, Halt> {
     let Some(question) = question(kind, &[&object], version, known.request) else { return Ok(object) };
     let answer = known.ask(question)?;
     let mut all = answered(kind, vec![object], version, known.request, answer)?;

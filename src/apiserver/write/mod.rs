@@ -46,6 +46,7 @@ pub use api::Api;
 pub use bind::Binding;
 pub use caller::Caller;
 pub use collection::Selection;
+pub(crate) use convert::converted;
 pub(crate) use decode::shown;
 pub use delete::Deleted;
 pub(crate) use errors::store_error;

@@ -10,7 +10,7 @@ mod tests;
 pub(super) use param_access::ParamAccess;
 
 use super::webhook::is_exempt;
-use super::webhook::request::{Told, conditions_hold, take_in};
+use super::webhook::request::{Told, conditions_hold, objects, take_in};
 use super::{Admission, Operation, Review};
 use crate::audit;
 use crate::kept::Kept;
@@ -67,17 +67,21 @@ fn applied(review: &Review<'_>, definitions: &[Definition], bindings: &[Binding]
         if bound.matching.as_ref().is_some_and(|matching| !matching.narrows_to(review)) {
             continue;
         }
+        if definition.ignored && kind.converter().is_some() && matches!(objects(review, &*kind), Err(Halt::Refused(_)))
+        {
+            continue;
+        }
         let params = match params::of(review, definition, bound) {
             Ok(params) => params,
             Err(_) if definition.ignored => continue,
             // A request that the conditions leave out does not depend on the parameters.
-            Err(_) if matches!(conditions_hold(&definition.conditions, review, &kind, &Value::Null), Ok(false)) => {
+            Err(_) if matches!(conditions_hold(&definition.conditions, review, &kind, &Value::Null)?, Ok(false)) => {
                 continue;
             }
             Err(why) => return Err(refused(review, definition, bound, &why, "")),
         };
         for params in params {
-            let failure = match conditions_hold(&definition.conditions, review, &kind, &params) {
+            let failure = match conditions_hold(&definition.conditions, review, &kind, &params)? {
                 Ok(false) => continue,
                 Ok(true) if definition.is_broken && !definition.ignored => {
                     Some("an expression of the policy does not compile; apply the policy again to see why".to_owned())
@@ -135,7 +139,7 @@ impl Admission for Validating {
             let (Some(definition), Some(binding)) = (definitions.get(one.definition), bindings.get(one.binding)) else {
                 continue;
             };
-            for (place, why, reason) in violations(review, definition, &one, &mut notes) {
+            for (place, why, reason) in violations(review, definition, &one, &mut notes)? {
                 // What cannot be noted is refused, whatever else becomes of violations.
                 let unnoted = one.failure.is_none() && place == definition.validations.len();
                 if binding.warns && !unnoted {
@@ -173,11 +177,11 @@ fn violations(
     definition: &Definition,
     one: &Applied,
     notes: &mut Notes,
-) -> Vec<(usize, String, String)> {
+) -> Result<Vec<(usize, String, String)>, Halt> {
     if let Some(why) = &one.failure {
-        return vec![(0, why.clone(), String::new())];
+        return Ok(vec![(0, why.clone(), String::new())]);
     }
-    let told = Told::of(review, &*one.kind);
+    let told = Told::of(review, &*one.kind)?;
     let inputs = told.inputs().with("params", &one.params);
     let (mut budget, mut found) = (Budget::for_request(), Vec::new());
     for (place, rule) in definition.validations.iter().enumerate() {
@@ -223,7 +227,7 @@ fn violations(
             found.push((definition.validations.len(), why, String::new()));
         }
     }
-    found
+    Ok(found)
 }
 
 /// Upstream's `MutatingAdmissionPolicy`.
@@ -274,7 +278,12 @@ fn apply(review: &mut Review<'_>, definition: &Definition, binding: &Binding, on
         return Err(refused(review, definition, binding, why, ""));
     }
     for mutation in &definition.mutations {
-        match changed(review, mutation, one).and_then(|made| take_in(review, &*one.kind, made)) {
+        let made = changed(&Told::of(review, &*one.kind)?, mutation, one);
+        let taken = match made {
+            Ok(made) => take_in(review, &*one.kind, made)?,
+            Err(why) => Err(why),
+        };
+        match taken {
             Err(why) if !definition.ignored => return Err(refused(review, definition, binding, &why, "")),
             _ => {}
         }
@@ -283,9 +292,8 @@ fn apply(review: &mut Review<'_>, definition: &Definition, binding: &Binding, on
 }
 
 /// The object that a mutation makes of the present one.
-fn changed(review: &Review<'_>, mutation: &Mutation, one: &Applied) -> Result<Value, String> {
+fn changed(told: &Told<'_>, mutation: &Mutation, one: &Applied) -> Result<Value, String> {
     let kind = &*one.kind;
-    let told = Told::of(review, kind);
     let inputs = told.inputs().with("params", &one.params);
     let said = |fault: Fault| fault.to_string();
     let mut budget = Budget::for_request();

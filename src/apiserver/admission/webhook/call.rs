@@ -25,7 +25,7 @@ impl Hook {
             return Err(Status::bad_request(why).into());
         }
         let mut request = attributes(review, kind);
-        let [object, old] = objects(review, kind);
+        let [object, old] = objects(review, kind)?;
         request["object"] = object;
         request["oldObject"] = old;
         let question = Question {
@@ -106,9 +106,9 @@ impl Hook {
         let bytes = STANDARD.decode(patch).map_err(|error| unfit(format!("the patch is no base64: {error}")))?;
         let patch: Value =
             serde_json::from_slice(&bytes).map_err(|error| unfit(format!("the patch is no JSON: {error}")))?;
-        let [object, _] = objects(review, &*kind);
+        let [object, _] = objects(review, &*kind)?;
         let patched = patch::json(&object, &patch).map_err(|error| unfit(error.to_string()))?;
-        take_in(review, &*kind, patched).map_err(unfit)?;
+        take_in(review, &*kind, patched)?.map_err(unfit)?;
         Ok(true)
     }
 }

@@ -64,7 +64,7 @@ impl Hook {
     /// Its conditions cannot be judged, and it must not be left out.
     pub fn wants(&self, review: &Review<'_>) -> Result<Option<Arc<dyn Strategy>>, Halt> {
         let Some(kind) = self.matching.kind(review) else { return Ok(None) };
-        match conditions_hold(&self.conditions, review, &kind, &Value::Null) {
+        match conditions_hold(&self.conditions, review, &kind, &Value::Null)? {
             Ok(true) => Ok(Some(kind)),
             Ok(false) => Ok(None),
             Err(_) if self.ignored => Ok(None),

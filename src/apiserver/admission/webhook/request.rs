@@ -2,42 +2,58 @@
 
 use super::super::asker::Asker;
 use super::super::{Operation, Review};
-use crate::write::scale_of;
+use crate::outside::Halt;
+use crate::write::{self, Known, scale_of};
 use raftsman_api::cel::{Budget, Check, Expression, Fault, Inputs};
-use raftsman_api::kind::{Strategy, Subresource};
+use raftsman_api::kind::{Schema, Strategy, Subresource};
 use raftsman_api::value::{At, copy, set};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// An object as another version of its kind.
-pub(in super::super) fn converted(from: &dyn Strategy, to: &dyn Strategy, object: &Value) -> Value {
+fn converted(known: &Known<'_>, from: &dyn Strategy, to: &dyn Strategy, object: &Value) -> Result<Value, Halt> {
+    if matches!(to.schema(), Schema::Custom(_)) {
+        // Not pruned: a field that only the request's version has must survive the way back. The object of a delete is in its
+        // stored version, whatever `from` is.
+        let version = to.info().api_version();
+        let mut object = write::converted(known, to, object.clone(), &version)?;
+        set(&mut object, "apiVersion", version);
+        return Ok(object);
+    }
     if from.info() == to.info() {
-        return object.clone();
+        return Ok(object.clone());
     }
     let stored = from.to_stored(object.clone());
-    to.shown(stored.to_string().as_bytes(), 0).unwrap_or(stored)
+    Ok(to.shown(stored.to_string().as_bytes(), 0).unwrap_or(stored))
 }
 
 /// The object and the one before, as whoever is asked sees them; null where there is none.
-pub(in super::super) fn objects(review: &Review<'_>, kind: &dyn Strategy) -> [Value; 2] {
+///
+/// # Errors
+/// The conversion webhook must be called first, or has failed.
+pub(in super::super) fn objects(review: &Review<'_>, kind: &dyn Strategy) -> Result<[Value; 2], Halt> {
     let own = &*review.target.kind;
     let shown = |object: &Value| match review.target.part {
-        Some(Subresource::Scale) => scale_of(own, object),
+        Some(Subresource::Scale) => Ok(scale_of(own, object)),
         // Bodies of their own, which have no other version.
         Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Finalize)
-        | None => converted(own, kind, object),
-        Some(_) => object.clone(),
+        | None => converted(review.known, own, kind, object),
+        Some(_) => Ok(object.clone()),
     };
-    let new = if review.operation == Operation::Delete { Value::Null } else { shown(review.object) };
-    [new, review.old.map(shown).unwrap_or_default()]
+    let new = if review.operation == Operation::Delete { Value::Null } else { shown(review.object)? };
+    Ok([new, review.old.map(shown).transpose()?.unwrap_or_default()])
 }
 
 /// Puts what was made of an object that [`objects`] has shown in its place.
 ///
 /// # Errors
-/// It is none of its kind any more.
-pub(in super::super) fn take_in(review: &mut Review<'_>, kind: &dyn Strategy, made: Value) -> Result<(), String> {
+/// As [`objects`]. The inner error: it is no longer an object of its kind.
+pub(in super::super) fn take_in(
+    review: &mut Review<'_>,
+    kind: &dyn Strategy,
+    made: Value,
+) -> Result<Result<(), String>, Halt> {
     let own = &*review.target.kind;
     match review.target.part {
         Some(Subresource::Scale) => {
@@ -46,12 +62,15 @@ pub(in super::super) fn take_in(review: &mut Review<'_>, kind: &dyn Strategy, ma
         }
         None
         | Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Finalize) => {
-            let decoded = own.decode(converted(kind, own, &made)).map_err(|causes| {
-                let causes: Vec<String> =
-                    causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
-                causes.join(", ")
-            })?;
-            let mut changed = decoded.object;
+            let made = if kind.info() == own.info() { made } else { converted(review.known, kind, own, &made)? };
+            let mut changed = match own.decode(made) {
+                Ok(decoded) => decoded.object,
+                Err(causes) => {
+                    let causes: Vec<String> =
+                        causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
+                    return Ok(Err(causes.join(", ")));
+                }
+            };
             own.default(&mut changed);
             // Who owns what is not for others to say.
             copy(&mut changed, review.object, "metadata.managedFields");
@@ -59,7 +78,7 @@ pub(in super::super) fn take_in(review: &mut Review<'_>, kind: &dyn Strategy, ma
         }
         Some(_) => *review.object = made,
     }
-    Ok(())
+    Ok(Ok(()))
 }
 
 /// The request without its objects.
@@ -128,10 +147,13 @@ pub(in super::super) struct Told<'a> {
 
 impl<'a> Told<'a> {
     /// In the version of a rule's kind.
-    pub fn of(review: &Review<'a>, kind: &dyn Strategy) -> Self {
-        let [object, old] = objects(review, kind);
+    ///
+    /// # Errors
+    /// As [`objects`].
+    pub fn of(review: &Review<'a>, kind: &dyn Strategy) -> Result<Self, Halt> {
+        let [object, old] = objects(review, kind)?;
         let (request, namespace) = (attributes(review, kind), namespace(review));
-        Self { object, old, request, namespace, asker: Asker::new(review), about: Asker::about(review) }
+        Ok(Self { object, old, request, namespace, asker: Asker::new(review), about: Asker::about(review) })
     }
 
     /// The variables that every rule has.
@@ -148,25 +170,25 @@ impl<'a> Told<'a> {
 /// All conditions hold. One that is false decides, whatever the others come to.
 ///
 /// # Errors
-/// None is false, and one cannot be judged.
+/// As [`objects`]. The inner error: none is false, and one cannot be evaluated.
 pub(in super::super) fn conditions_hold(
     conditions: &[(String, Expression)],
     review: &Review<'_>,
     kind: &Arc<dyn Strategy>,
     params: &Value,
-) -> Result<bool, Fault> {
+) -> Result<Result<bool, Fault>, Halt> {
     if conditions.is_empty() {
-        return Ok(true);
+        return Ok(Ok(true));
     }
-    let told = Told::of(review, &**kind);
+    let told = Told::of(review, &**kind)?;
     let inputs = told.inputs().with("params", params);
     let (mut budget, mut fault) = (Budget::for_conditions(), None);
     for (_, condition) in conditions {
         match condition.evaluate(&inputs, &mut budget) {
             Ok(Value::Bool(true)) => {}
-            Ok(_) => return Ok(false),
+            Ok(_) => return Ok(Ok(false)),
             Err(error) => drop(fault.get_or_insert(error)),
         }
     }
-    fault.map_or(Ok(true), Err)
+    Ok(fault.map_or(Ok(true), Err))
 }
