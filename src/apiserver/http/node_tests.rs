@@ -31,6 +31,9 @@ const MUCH: usize = 1500;
 static COUNTED: std::sync::LazyLock<tokio::sync::watch::Sender<Option<usize>>> =
     std::sync::LazyLock::new(|| tokio::sync::watch::Sender::new(None));
 
+/// A log with this `tailLines` fails after its first chunk.
+const FAILING_TAIL_LINES: u64 = 13;
+
 /// Ports that send an HTTP response and close; the second one is cut short.
 const HTTP_PORTS: [(u32, &str); 2] = [
     (83, "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n4\r\npart\r\n0\r\n\r\n"),
@@ -64,6 +67,10 @@ impl Agent for Echo {
         let asked = request.into_inner();
         if asked.previous {
             return Err(tonic::Status::not_found("container c of pod some-uid"));
+        }
+        if asked.tail_lines == Some(FAILING_TAIL_LINES) {
+            let chunks = [Ok(Chunk { data: "part".into() }), Err(tonic::Status::internal("read error"))];
+            return Ok(tonic::Response::new(Box::pin(tokio_stream::iter(chunks))));
         }
         let lines = [format!("{}\n", asked.container), format!("{:?}\n", asked.tail_lines)];
         let chunks = lines.map(|line| Ok(Chunk { data: line.into() }));
@@ -327,6 +334,16 @@ async fn logs_come_from_the_pods_node() {
         (code, body["message"].as_str()),
         (400, Some("previous terminated container \"c\" in pod \"p\" not found"))
     );
+}
+
+#[tokio::test]
+async fn a_log_that_fails_on_the_node_does_not_look_complete() {
+    let c = client().await;
+    pod_on_echo(&c.front.api).await;
+    let path = format!("/api/v1/namespaces/default/pods/p/log?tailLines={FAILING_TAIL_LINES}");
+    let response = c.open("GET", &path, &[], "").await;
+    assert_eq!(response.status(), 200);
+    assert!(response.into_body().collect().await.is_err());
 }
 
 #[tokio::test]

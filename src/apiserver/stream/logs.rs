@@ -2,7 +2,7 @@
 
 use super::place::{self, Place};
 use super::socket::{self, Coding, Socket};
-use crate::http::{Answer, Asked, Front, Params, answer, pieces};
+use crate::http::{Answer, Asked, Body, BrokenOff, Front, Params, answer};
 use crate::write::Target;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
@@ -11,6 +11,7 @@ use hyper::upgrade::OnUpgrade;
 use raftsman_api::status::{Cause, Status};
 use raftsman_api::time;
 use raftsman_proto::v1::{LogsRequest, PodRef};
+use std::future::ready;
 use std::sync::Arc;
 use tokio_tungstenite::tungstenite::Message;
 
@@ -33,18 +34,20 @@ pub(crate) async fn logs(
         .then(|| socket::handshake(&asked.headers, upgrade, socket::ONE_WAY))
         .transpose()?;
     let mut agent = front.nodes.agent(place.address).map_err(|error| Status::internal(error.to_string()))?;
-    let previous = request.previous;
+    let (previous, follow) = (request.previous, request.follow);
     let chunks = agent.logs(request).await.map_err(|status| refused(&place, previous, &status))?.into_inner();
-    let shutdown = front.shutdown.clone();
-    // The status line has gone: an error on the way ends the stream.
-    let bytes = futures::StreamExt::take_while(chunks, |chunk| futures::future::ready(chunk.is_ok()))
-        .map(|chunk| chunk.map_or_else(|_| Bytes::new(), |chunk| chunk.data));
-    let bytes = bytes.take_until(async move { shutdown.cancelled().await });
+    let (shutdown, after_log) = (front.shutdown.clone(), front.shutdown.clone());
+    // The status line has been sent: only an aborted response tells the client that the log is incomplete.
+    let bytes = chunks.map(|chunk| chunk.map(|chunk| chunk.data).map_err(|_| BrokenOff));
+    let truncated = futures::stream::once(async move { !follow && after_log.is_cancelled() })
+        .filter_map(|truncated| ready(truncated.then_some(Err::<Bytes, _>(BrokenOff))));
+    let bytes = bytes.take_until(async move { shutdown.cancelled().await }).chain(truncated);
     if let Some(handshake) = handshake {
         let coding = Coding::of(handshake.protocol);
+        let bytes = bytes.take_while(|piece| ready(piece.is_ok())).map(Result::unwrap_or_default);
         return Ok(handshake.accept(move |socket| relay(socket, coding, bytes)));
     }
-    let mut answer = Answer::new(pieces(bytes));
+    let mut answer = Answer::new(Body::Pieces(Box::pin(bytes), None));
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     Ok(answer)
 }
