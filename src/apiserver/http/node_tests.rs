@@ -480,6 +480,10 @@ async fn the_proxy_asks_the_node_for_the_pod_ip_only() {
     pod_on_echo(&c.front.api).await;
     let status = c.send("GET", "/api/v1/namespaces/default/pods/p:81/proxy/", &[], "").await.json();
     assert!(status["message"].as_str().unwrap().ends_with("nobody listens on the pod IP"), "{status}");
+
+    // Webhooks and APIServices.
+    let named = crate::reach::Named { plural: "pods", namespace: "default", name: "p:81" };
+    assert!(crate::reach::Place::find(&c.front.api.store().view(), 0, &named).unwrap().pod_ip_only);
 }
 
 #[tokio::test]

@@ -52,7 +52,7 @@ pub(crate) struct Place {
     pub host: String,
     /// It speaks TLS.
     pub https: bool,
-    /// A port that listens only on the pod's loopback address must not be reached.
+    /// A port that listens only on the pod's loopback address must not be reached. Only `pods/portforward` clears it.
     pub pod_ip_only: bool,
 }
 
@@ -91,14 +91,12 @@ impl Place {
     }
 
     /// As [`Place::find`], for users' proxy requests: only pods of the Service's own namespace count. Any other address
-    /// would let whoever writes EndpointSlices connect from a master to anything that it can reach. The pod's loopback
-    /// address is left to `pods/portforward`, which is a permission of its own.
+    /// would let whoever writes EndpointSlices connect from a master to anything that it can reach.
     ///
     /// # Errors
     /// As [`Place::find`].
     pub(crate) fn find_pod(view: &View, node_port: u16, what: &Named<'_>) -> Result<Self, Status> {
-        let place = Self::find_among(view, node_port, what, |endpoint| matches!(endpoint, Endpoint::Pod(_)))?;
-        Ok(Self { pod_ip_only: true, ..place })
+        Self::find_among(view, node_port, what, |endpoint| matches!(endpoint, Endpoint::Pod(_)))
     }
 
     fn find_among(view: &View, node_port: u16, what: &Named<'_>, usable: EndpointFilter) -> Result<Self, Status> {
@@ -111,7 +109,7 @@ impl Place {
                 (Endpoint::Outside(ip), port) => {
                     let address = SocketAddr::new(ip, port);
                     let (end, host) = (End::Outside(address), address.to_string());
-                    return Ok(Self { end, host, https: name.https, pod_ip_only: false });
+                    return Ok(Self { end, host, https: name.https, pod_ip_only: true });
                 }
             },
         };
@@ -130,7 +128,7 @@ impl Place {
             PodRef { namespace: what.namespace.to_owned(), name: pod.text("metadata.name").to_owned(), uid };
         let host = ip.parse().map_or_else(|_| format!("{ip}:{port}"), |ip| SocketAddr::new(ip, port).to_string());
         let end = End::Pod { pod: reference, port, node: node_address(view, node, node_port)? };
-        Ok(Self { end, host, https: name.https, pod_ip_only: false })
+        Ok(Self { end, host, https: name.https, pod_ip_only: true })
     }
 
     /// For errors.

@@ -133,6 +133,7 @@ impl Forwarder {
         let named = format!("{}:{port}", self.pod);
         let what = reach::Named { plural: "pods", namespace: &self.namespace, name: &named };
         let place = reach::Place::find(&view, self.front.api.config.node_port, &what)?;
+        let place = reach::Place { pod_ip_only: false, ..place };
         let (mut from_pod, mut to_pod) = tokio::io::split(reach::open(&self.front.nodes, &place).await?);
         let sending = async {
             while let Some(data) = input.recv().await {
