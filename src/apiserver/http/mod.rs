@@ -37,7 +37,7 @@ mod watch;
 mod writes;
 
 pub(crate) use answer::Answer;
-pub(crate) use body::{Body, BrokenOff, pieces, relayed, whole};
+pub(crate) use body::{Body, BrokenOff, relayed, whole};
 pub use connected::{Clients, Connected};
 pub use discovery::own_versions;
 pub(crate) use front::{Asked, Front};
