@@ -105,7 +105,7 @@ async fn an_answer_that_panics_half_way_breaks_off() {
         assert!(made < 3, "no third piece");
         Some(Bytes::from_static(b"x"))
     }));
-    let mut body = super::pieces(stream);
+    let mut body = super::body::pieces(stream);
     let (told, said) = std::sync::mpsc::channel();
     body.on_panic(move |panic| told.send(super::panics::words(panic).to_owned()).unwrap());
     assert!(body.collect().await.is_err());
