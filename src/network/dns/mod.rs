@@ -10,6 +10,7 @@ pub mod process;
 mod protocol;
 mod resolver;
 mod server;
+mod slots;
 mod stranger;
 mod table;
 mod upstream;

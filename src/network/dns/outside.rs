@@ -3,6 +3,7 @@
 use crate::border::OutsideNames;
 use crate::dns::cache::{Cache, Found, Wanted};
 use crate::dns::figures::{Figures, Kept};
+use crate::dns::slots::{Slot, Slots};
 use crate::dns::upstream::{Server, Upstream, helps};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
@@ -10,13 +11,12 @@ use hickory_proto::op::Message;
 use hickory_proto::rr::Name;
 use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// Clients that wait for upstream at the same time.
+/// Upstream queries in flight, and requests that wait for one.
 const WAITING: usize = 512;
 /// Who has an old answer waits for a new one no longer than this (RFC 8767).
 const FOR_A_NEW_ONE: Duration = Duration::from_millis(1800);
@@ -29,7 +29,9 @@ pub struct Outside {
     routes: RwLock<Routes>,
     cache: Mutex<Cache>,
     asked: Mutex<HashMap<Wanted, Asking>>,
-    waiting: Semaphore,
+    waiting: Slots,
+    /// Charged to the client that began the query, until it ends: a query outlasts a client that stops waiting.
+    in_flight: Slots,
     figures: Arc<Figures>,
 }
 
@@ -52,7 +54,7 @@ impl Outside {
     /// Knows nobody yet.
     pub fn new(figures: Arc<Figures>) -> Self {
         let (routes, cache, asked) = Default::default();
-        Self { routes, cache, asked, waiting: Semaphore::new(WAITING), figures }
+        Self { routes, cache, asked, waiting: Slots::new(WAITING), in_flight: Slots::new(WAITING), figures }
     }
 
     /// Has these servers asked.
@@ -91,19 +93,19 @@ impl Outside {
     }
 
     /// The answer that is known.
-    pub fn at_once(self: &Arc<Self>, wanted: &Wanted) -> Option<Message> {
+    pub fn at_once(self: &Arc<Self>, wanted: &Wanted, client: IpAddr) -> Option<Message> {
         let found = self.cache.lock().get(wanted, Instant::now());
         match found {
             Found::Fresh { message, renew } => {
                 self.figures.kept(if message.answers.is_empty() { Kept::Denial } else { Kept::Success });
-                if renew && self.begin(wanted).is_some() {
+                if renew && self.begin(wanted, client).is_some() {
                     self.figures.kept(Kept::Renewed);
                 }
                 Some(message)
             }
             Found::Old { message, tried: true, again } => {
                 if again {
-                    self.begin(wanted);
+                    self.begin(wanted, client);
                 }
                 self.figures.kept(Kept::Old);
                 Some(message)
@@ -113,7 +115,7 @@ impl Outside {
     }
 
     /// The answer; none if nobody has one. To be asked where [`Outside::at_once`] knows none.
-    pub async fn ask(self: &Arc<Self>, wanted: &Wanted) -> Option<Message> {
+    pub async fn ask(self: &Arc<Self>, wanted: &Wanted, client: IpAddr) -> Option<Message> {
         self.figures.kept(Kept::Missed);
         let found = self.cache.lock().get(wanted, Instant::now());
         let old = match found {
@@ -121,7 +123,9 @@ impl Outside {
             Found::Old { message, .. } => Some(message),
             Found::Nothing => None,
         };
-        let Some((_permit, asking)) = self.waiting.try_acquire().ok().zip(self.begin(wanted)) else {
+        let Some((_slot, asking)) =
+            self.waiting.try_acquire(client).and_then(|slot| Some((slot, self.begin(wanted, client)?)))
+        else {
             self.figures.kept(Kept::TooMany);
             return old;
         };
@@ -143,22 +147,20 @@ impl Outside {
     }
 
     /// Has upstream asked, if it is not asked already.
-    fn begin(self: &Arc<Self>, wanted: &Wanted) -> Option<Asking> {
+    fn begin(self: &Arc<Self>, wanted: &Wanted, client: IpAddr) -> Option<Asking> {
         let mut asked = self.asked.lock();
         if let Some(asking) = asked.get(wanted) {
             return Some(asking.clone());
         }
-        if asked.len() >= WAITING {
-            return None;
-        }
-        let asking = Arc::clone(self).find(wanted.clone()).boxed().shared();
+        let slot = self.in_flight.try_acquire(client)?;
+        let asking = Arc::clone(self).find(wanted.clone(), slot).boxed().shared();
         // It comes to its end also when nobody waits any more.
         tokio::spawn(asking.clone());
         asked.insert(wanted.clone(), asking.clone());
         Some(asking)
     }
 
-    async fn find(self: Arc<Self>, wanted: Wanted) -> Option<Message> {
+    async fn find(self: Arc<Self>, wanted: Wanted, _slot: Slot) -> Option<Message> {
         let upstream = self.routes.read().to(wanted.query.name());
         let mut found = upstream.find(&wanted).await;
         let now = Instant::now();
@@ -184,6 +186,8 @@ mod tests {
     use hickory_proto::rr::{RData, Record, RecordType};
     use tokio::net::UdpSocket;
     use tokio::sync::mpsc;
+
+    const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 244, 0, 2));
 
     /// A name server that knows one address for every name, and says what it is asked.
     async fn server(last: u8) -> (SocketAddr, mpsc::UnboundedReceiver<String>) {
@@ -217,7 +221,7 @@ mod tests {
     }
 
     async fn ask(outside: &Arc<Outside>, name: &str) -> String {
-        let found = outside.ask(&wanted(name)).await;
+        let found = outside.ask(&wanted(name), CLIENT).await;
         found.map_or_else(|| "nobody knows".to_owned(), |message| message.answers[0].data.to_string())
     }
 
@@ -247,9 +251,26 @@ mod tests {
         let outside = outside(&OutsideNames { upstreams: vec![address], ..OutsideNames::default() });
         let many = ["www.example.", "WWW.example."].into_iter().cycle().take(50).map(|name| ask(&outside, name));
         assert!(join_all(many).await.iter().all(|found| found == "192.0.2.1"));
-        assert!(outside.at_once(&wanted("www.EXAMPLE.")).is_some());
+        assert!(outside.at_once(&wanted("www.EXAMPLE."), CLIENT).is_some());
         assert_eq!(ask(&outside, "other.example.").await, "192.0.2.1");
         assert_eq!((asked.recv().await.unwrap(), asked.recv().await.unwrap()).1, "other.example.");
+    }
+
+    #[tokio::test]
+    async fn one_client_leaves_slots_for_the_others() {
+        let (address, _asked) = server(1).await;
+        let mut outside = Outside::new(Arc::default());
+        (outside.waiting, outside.in_flight) = (Slots::new(8), Slots::new(8));
+        outside.configure(&OutsideNames { upstreams: vec![address], ..OutsideNames::default() });
+        let outside = Arc::new(outside);
+        // On this single-threaded runtime every request below is made before any query runs.
+        let names: Vec<String> = (0..8).map(|number| format!("n{number}.example.")).collect();
+        let greedy = join_all(names.iter().map(|name| ask(&outside, name)));
+        let other = wanted("other.example.");
+        let (greedy, modest) = futures::future::join(greedy, outside.ask(&other, IpAddr::from([10, 244, 0, 3]))).await;
+        assert_eq!(greedy.iter().filter(|found| *found == "192.0.2.1").count(), 4);
+        assert!(modest.is_some());
+        assert_eq!(ask(&outside, "later.example.").await, "192.0.2.1", "slots are freed");
     }
 
     #[tokio::test]
@@ -276,8 +297,8 @@ mod tests {
             message.add_answer(Record::from_rdata(Name::root(), 60, RData::A(A::new(192, 0, 2, 9))));
             outside.cache.lock().put(&wanted(name), &mut message, then);
         }
-        assert!(outside.at_once(&wanted("few.example.")).is_some());
-        assert!((0..9).all(|_| outside.at_once(&wanted("many.example.")).is_some()), "nobody waits for it");
+        assert!(outside.at_once(&wanted("few.example."), CLIENT).is_some());
+        assert!((0..9).all(|_| outside.at_once(&wanted("many.example."), CLIENT).is_some()), "nobody waits for it");
         assert_eq!(asked.recv().await.unwrap(), "many.example.");
     }
 
@@ -293,9 +314,9 @@ mod tests {
         message.add_answer(record);
         let then = Instant::now().checked_sub(Duration::from_secs(11)).unwrap();
         outside.cache.lock().put(&wanted("old.example."), &mut message, then);
-        assert!(outside.at_once(&wanted("old.example.")).is_none(), "somebody may have a newer one");
+        assert!(outside.at_once(&wanted("old.example."), CLIENT).is_none(), "somebody may have a newer one");
         assert_eq!(ask(&outside, "old.example.").await, "192.0.2.9");
-        assert!(outside.at_once(&wanted("old.example.")).is_some(), "nobody waits again");
+        assert!(outside.at_once(&wanted("old.example."), CLIENT).is_some(), "nobody waits again");
         assert_eq!(ask(&outside, "new.example.").await, "nobody knows");
         assert!(outside.figures().contains("coredns_cache_served_stale_total{server=\"dns://:53\"} 2\n"));
         names.upstreams = vec![server(1).await.0];

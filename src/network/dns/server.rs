@@ -38,10 +38,10 @@ impl Default for Known {
 
 impl Known {
     /// What can be said at once.
-    fn reply(&self, packet: &[u8], transport: Transport) -> Reply {
+    fn reply(&self, packet: &[u8], transport: Transport, client: IpAddr) -> Reply {
         let reply = wire::handle(packet, &self.table.read(), transport);
         match reply {
-            Reply::Ask(pending) => match self.outside.at_once(&pending.wanted) {
+            Reply::Ask(pending) => match self.outside.at_once(&pending.wanted, client) {
                 Some(found) => Reply::Send(pending.finish(Some(found))),
                 None => Reply::Ask(pending),
             },
@@ -50,12 +50,12 @@ impl Known {
     }
 
     /// The whole answer, when upstream has said what it knows.
-    async fn finish(&self, reply: Reply) -> Option<Vec<u8>> {
+    async fn finish(&self, reply: Reply, client: IpAddr) -> Option<Vec<u8>> {
         match reply {
             Reply::Ignore => None,
             Reply::Send(bytes) => Some(bytes),
             Reply::Ask(pending) => {
-                let found = self.outside.ask(&pending.wanted).await;
+                let found = self.outside.ask(&pending.wanted, client).await;
                 Some(pending.finish(found))
             }
         }
@@ -80,7 +80,7 @@ pub async fn serve_udp(socket: Arc<UdpSocket>, known: Arc<Known>) {
             }
         };
         let begun = Instant::now();
-        match known.reply(&buffer[..length], Transport::Udp) {
+        match known.reply(&buffer[..length], Transport::Udp, client.ip()) {
             Reply::Ignore => {}
             Reply::Send(bytes) => {
                 answer(&socket, &bytes, client).await;
@@ -89,7 +89,7 @@ pub async fn serve_udp(socket: Arc<UdpSocket>, known: Arc<Known>) {
             waiting @ Reply::Ask(_) => {
                 let (socket, known) = (Arc::clone(&socket), Arc::clone(&known));
                 tokio::spawn(async move {
-                    if let Some(bytes) = known.finish(waiting).await {
+                    if let Some(bytes) = known.finish(waiting, client.ip()).await {
                         answer(&socket, &bytes, client).await;
                         known.count(Transport::Udp, &bytes, begun);
                     }
@@ -120,7 +120,7 @@ async fn accept_connections(listener: TcpListener, known: Arc<Known>, limit: usi
             Ok((stream, client)) => {
                 while tasks.try_join_next().is_some() {}
                 open.retain(|(_, task)| !task.is_finished());
-                open.push((client.ip(), tasks.spawn(serve_stream(stream, Arc::clone(&known)))));
+                open.push((client.ip(), tasks.spawn(serve_stream(stream, client.ip(), Arc::clone(&known)))));
                 if open.len() > limit {
                     evict(&mut open);
                 }
@@ -147,14 +147,14 @@ fn evict(open: &mut Vec<(IpAddr, AbortHandle)>) {
     }
 }
 
-async fn serve_stream(mut stream: TcpStream, known: Arc<Known>) {
+async fn serve_stream(mut stream: TcpStream, client: IpAddr, known: Arc<Known>) {
     loop {
         let Ok(Ok(packet)) = timeout(IDLE, read_message(&mut stream)).await else {
             return;
         };
         let begun = Instant::now();
-        let reply = known.reply(&packet, Transport::Tcp);
-        let Some(bytes) = known.finish(reply).await else {
+        let reply = known.reply(&packet, Transport::Tcp, client);
+        let Some(bytes) = known.finish(reply, client).await else {
             return;
         };
         known.count(Transport::Tcp, &bytes, begun);
