@@ -3,6 +3,7 @@
 use crate::plan::gateway_api::{Filter, HeaderModifier, HttpRouteMatch, PathModifier, ValueMatch};
 use crate::plan::matching::{Conditions, TextMatch};
 use crate::plan::paths::PathMatch;
+use crate::plan::regex_budget::RegexBudget;
 use crate::plan::route::{HeaderChange, PathChange, Redirect, Rewrite};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use regex::{Regex, RegexBuilder};
@@ -12,45 +13,49 @@ pub const MOST_PATTERN: usize = 1 << 20;
 
 /// A pattern for a whole text.
 pub fn pattern(text: &str) -> Result<Regex, String> {
-    let whole = RegexBuilder::new(&format!("^(?:{text})$")).size_limit(MOST_PATTERN).build();
-    whole.map_err(|error| format!("the regular expression {text:?} cannot be used: {error}"))
+    compile(text, MOST_PATTERN).map_err(|error| format!("the regular expression {text:?} cannot be used: {error}"))
 }
 
-/// The path of a match; without one, all.
-pub fn path(wanted: &HttpRouteMatch) -> Result<PathMatch, String> {
+/// A pattern for a whole text, of at most `size_limit` bytes.
+pub fn compile(text: &str, size_limit: usize) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(&format!("^(?:{text})$")).size_limit(size_limit).build()
+}
+
+/// The path of a match; without one, all. A pattern is compiled again for each of the route's `places`.
+pub fn path(wanted: &HttpRouteMatch, places: usize, budget: &mut RegexBudget) -> Result<PathMatch, String> {
     let path = wanted.path.clone().unwrap_or_default();
     let value = path.value.unwrap_or_else(|| "/".to_owned());
     match path.how.as_deref() {
         None | Some("PathPrefix") => Ok(PathMatch::Prefix(value)),
         Some("Exact") => Ok(PathMatch::Exact(value)),
-        Some("RegularExpression") => pattern(&value).map(|_| PathMatch::Pattern(value)),
+        Some("RegularExpression") => budget.compile(&value, places).map(|_| PathMatch::Pattern(value)),
         Some(other) => Err(format!("paths are not compared by {other:?} here")),
     }
 }
 
-fn text(wanted: &ValueMatch) -> Result<TextMatch, String> {
+fn text(wanted: &ValueMatch, budget: &mut RegexBudget) -> Result<TextMatch, String> {
     let value = wanted.value.clone().unwrap_or_default();
     match wanted.how.as_deref() {
         None | Some("Exact") => Ok(TextMatch::Exact(value)),
-        Some("RegularExpression") => pattern(&value).map(TextMatch::Pattern),
+        Some("RegularExpression") => budget.compile(&value, 1).map(TextMatch::Pattern),
         Some(other) => Err(format!("{:?} is not compared by {other:?} here", wanted.name)),
     }
 }
 
 /// All else of a match.
-pub fn conditions(wanted: &HttpRouteMatch) -> Result<Conditions, String> {
+pub fn conditions(wanted: &HttpRouteMatch, budget: &mut RegexBudget) -> Result<Conditions, String> {
     let method = wanted.method.as_ref().map(|method| method.parse::<Method>());
     let mut found = Conditions { method: method.transpose().map_err(|error| error.to_string())?, ..Default::default() };
     for header in &wanted.headers {
         let name = name(&header.name)?;
         // Of several for one header the first counts.
         if found.headers.iter().all(|(other, _)| *other != name) {
-            found.headers.push((name, text(header)?));
+            found.headers.push((name, text(header, budget)?));
         }
     }
     for query in &wanted.query_params {
         if found.queries.iter().all(|(other, _)| *other != query.name) {
-            found.queries.push((query.name.clone(), text(query)?));
+            found.queries.push((query.name.clone(), text(query, budget)?));
         }
     }
     Ok(found)

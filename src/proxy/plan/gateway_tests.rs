@@ -177,6 +177,26 @@ fn what_is_not_understood_is_said_and_not_left_out() {
 }
 
 #[test]
+fn regular_expressions_of_a_namespace_have_a_memory_budget() {
+    // The expression compiles to far more than 64 KiB, once for each host.
+    let hosts: Vec<String> = (0..2000).map(|number| format!("h{number}")).collect();
+    let large = "{ path: { type: RegularExpression, value: '/a{8000}' } }";
+    let spec = format!(
+        "  hostnames: [{}]\n  rules:\n  - matches: [{large}]\n  - matches: [{{ path: {{ value: /b }} }}]\n    \
+         backendRefs: [{{ name: web, port: 2 }}]",
+        hosts.join(", ")
+    );
+    let other = "---\nkind: HTTPRoute\nmetadata: { name: a, namespace: shop }\nspec:\n  \
+                 parentRefs: [{ name: gate, namespace: default }]\n  \
+                 rules: [{ matches: [{ path: { type: RegularExpression, value: '/[0-9]+' } }], \
+                 backendRefs: [{ name: web, port: 12 }] }]\n";
+    let plan = planned(&format!("{}{other}", route("a", &spec)));
+    assert_eq!(route_said(&plan, "PartiallyInvalid"), "UnsupportedValue");
+    assert!(plan.statuses.iter().any(|change| change.status.to_string().contains("exceed 256 MiB")));
+    assert_eq!(["h0/b", "x/7"].map(|request| ask(&plan, request)), ["2", "12"]);
+}
+
+#[test]
 fn tls_needs_a_certificate_that_may_be_used() {
     let with = |tls: &str, more: &str| {
         let gateway = GATEWAY.replace("port: 80, protocol: HTTP,", &format!("port: 443, protocol: HTTPS, tls: {tls},"));

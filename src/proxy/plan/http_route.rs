@@ -7,6 +7,7 @@ use crate::plan::gateway_api::{GROUP, HttpRoute, HttpRouteMatch, HttpRouteRule, 
 use crate::plan::grants::may_refer;
 use crate::plan::hosts::HostPattern;
 use crate::plan::paths::{PathMatch, Rule};
+use crate::plan::regex_budget::RegexBudget;
 use crate::plan::route::{Route, Weighted};
 use crate::plan::status::{Condition, StatusChange, conditions};
 use crate::plan::table::{Draft, Entry, Rank};
@@ -14,6 +15,7 @@ use crate::plan::world::{Name, Settings, World, created};
 use raftsman_api::duration;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +37,7 @@ pub fn plan(
     draft: &mut Draft,
     now: jiff::Timestamp,
 ) -> Vec<StatusChange> {
+    let mut budgets: BTreeMap<String, RegexBudget> = BTreeMap::new();
     let planned = world.routes.iter().filter_map(|(name, route)| {
         let mut places = Vec::new();
         let mut parents = Vec::new();
@@ -47,7 +50,9 @@ pub fn plan(
         if parents.is_empty() {
             return status(settings, name, route, &[], &FoundRules::default(), now);
         }
-        let found = Rules { world, name, route, places: &places, draft: &mut *draft, problems: Vec::new() }.plan();
+        let budget = budgets.entry(name.namespace.clone()).or_default();
+        let found =
+            Rules { world, name, route, places: &places, draft: &mut *draft, budget, problems: Vec::new() }.plan();
         status(settings, name, route, &parents, &found, now)
     });
     planned.collect()
@@ -133,6 +138,7 @@ struct Rules<'a> {
     route: &'a Arc<HttpRoute>,
     places: &'a [Place],
     draft: &'a mut Draft,
+    budget: &'a mut RegexBudget,
     problems: Vec<Problem>,
 }
 
@@ -190,7 +196,8 @@ impl Rules<'_> {
     }
 
     fn add(&mut self, wanted: &HttpRouteMatch, route: usize, index: (usize, usize)) -> Result<(), String> {
-        let (path, when) = (filters::path(wanted)?, filters::conditions(wanted)?);
+        let path = filters::path(wanted, self.places.len(), self.budget)?;
+        let when = filters::conditions(wanted, self.budget)?;
         let rank = Rank {
             default: false,
             pattern: Reverse(if let PathMatch::Pattern(pattern) = &path { pattern.len() } else { 0 }),

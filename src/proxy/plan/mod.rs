@@ -12,6 +12,7 @@ mod ingress;
 pub mod matching;
 pub mod normalize;
 pub mod paths;
+mod regex_budget;
 pub mod route;
 mod shared_hosts;
 pub mod status;
