@@ -3,7 +3,7 @@
 use super::Fault;
 use super::members::WAIT;
 use crate::lab::{Lab, Part, run};
-use crate::record::Touch;
+use crate::record::{Span, Touch};
 use anyhow::{Context, Result};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -28,6 +28,11 @@ pub struct Disaster {
     procedure: Procedure,
     /// Holds the backup or the copies, from a successful injection until the procedure has run.
     saved: Option<TempDir>,
+}
+
+/// Whether healing this fault takes the masters back to their state at its injection.
+pub(crate) fn rolls_back(span: &Span) -> bool {
+    matches!(span.kind.as_str(), "restore" | "roll-back-disks")
 }
 
 fn store(lab: &Lab, master: &str) -> PathBuf {

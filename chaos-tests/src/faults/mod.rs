@@ -17,6 +17,8 @@ mod quorum;
 mod relay;
 mod rolling;
 
+pub(crate) use disaster::rolls_back;
+
 use crate::lab::{Lab, Part};
 use crate::record::Touch;
 use crate::schedule::{Spec, Who};

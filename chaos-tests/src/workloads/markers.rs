@@ -4,8 +4,9 @@
 
 use super::{Context, Workload};
 use crate::cluster::Cluster;
+use crate::faults::rolls_back;
 use crate::lab::Answer;
-use crate::record::Marker;
+use crate::record::{Marker, Span};
 use crate::steps::BUSYBOX;
 use anyhow::Result;
 use async_trait::async_trait;
@@ -99,12 +100,15 @@ impl Workload for Markers {
             let name = format!("marker-{}", c.value());
             let marker = write_marker(c, &name).await?;
             send(c, Method::DELETE, &format!("pods/{name}"), None).await;
-            if marker.is_none() || release_next {
+            // A volume that the masters are about to forget is kept: it is what a restore must not delete.
+            let pending = |span: &Span| rolls_back(span) && span.until.is_none() && span.error.is_none();
+            let release = release_next && !c.record.lock().spans.iter().any(pending);
+            if marker.is_none() || release {
                 send(c, Method::DELETE, &format!("persistentvolumeclaims/{name}"), None).await;
             }
             if let Some(marker) = marker {
-                c.record.lock().markers.push(Marker { released: release_next, ..marker });
-                release_next = !release_next;
+                c.record.lock().markers.push(Marker { released: release, ..marker });
+                release_next = !release;
             }
             c.pause(CREATE_INTERVAL).await;
         }

@@ -38,6 +38,16 @@ fn a_pod_that_freezes_without_quorum_breaks_the_run_unless_nodes_were_hit() {
 }
 
 #[test]
+fn a_restore_without_a_newer_marker_proves_nothing() {
+    let check =
+        |spans: Vec<Span>| Markers.check(&Record { markers: vec![marker(false, true)], spans, ..Record::default() });
+    let late = || fault("restore", "m1", 110.0, 150.0);
+    assert!(check(vec![fault("restore", "m1", 90.0, 130.0)]).unwrap().contains("1 newer"));
+    assert!(check(vec![late()]).unwrap_err().contains("proves nothing"));
+    assert!(check(vec![late(), fault("unplug", "n1", 105.0, 140.0)]).is_ok());
+}
+
+#[test]
 fn an_outage_in_which_no_member_ran_proves_nothing() {
     let diaries = [("member-0".to_owned(), vec![line(1.0, "a")])].into();
     let spans = vec![fault("quorum-loss", "m1", 100.0, 150.0)];
