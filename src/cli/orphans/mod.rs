@@ -127,7 +127,9 @@ async fn remove_pod(options: &PodOptions) -> anyhow::Result<()> {
     // No resourceVersion: the node rewrites its object after every removal, which would fail commands run in a row.
     let patch = json!({ "metadata": { "annotations": { REMOVE_PODS: order } } });
     cluster.write(Method::PATCH, &path, MERGE_PATCH, &patch).await?;
-    crate::outln!("Node {name} is ordered to terminate pod {pod}.");
+    crate::outln!(
+        "Node {name} is ordered to terminate pod {pod}; `raftsman orphans list` shows it until it has ended."
+    );
     Ok(())
 }
 

@@ -386,6 +386,7 @@ impl MainLoop {
         let worker = Worker::new(Arc::clone(&self.shared), uid.clone(), receiver, rejected, (waker.clone(), wakes));
         let (over, allocation) = (Arc::clone(&worker.over), Allocation::of(&sender.borrow().pod));
         let task = self.tasks.spawn(worker.run()).id();
+        self.shared.volumes.directories.pods_with_worker.lock().insert(uid.clone());
         self.workers.insert(uid, Handle { name, from_api, wanted: sender, waker, task, claim, allocation, over });
     }
 
@@ -395,6 +396,7 @@ impl MainLoop {
         };
         let name = self.workers.remove(&uid).map(|handle| handle.name).unwrap_or_default();
         self.deferred.remove(&uid);
+        self.shared.volumes.directories.pods_with_worker.lock().remove(&uid);
         self.shared.volumes.directories.wake();
         self.ask_again();
         if self.shared.world.read().is_static(&name) {

@@ -18,6 +18,8 @@ use tokio::sync::Notify;
 pub struct Directories {
     /// The latest result of [`Host::find_orphans`]; `None` before the first complete sync.
     pub orphans: Mutex<Option<Orphans>>,
+    /// UIDs of the pods that have a worker. A pod that has left the world keeps its worker until it has terminated.
+    pub pods_with_worker: Mutex<BTreeSet<String>>,
     /// The directory that is being deleted, which no pod may mount meanwhile.
     deleting: Mutex<Option<String>>,
     changed: Notify,
@@ -32,6 +34,11 @@ impl Directories {
     /// Waits for [`Self::wake`].
     pub async fn woken(&self) {
         self.changed.notified().await;
+    }
+
+    fn is_terminating(&self, pod: &OrphanedPod, world: &World) -> bool {
+        let known = world.pod(&(pod.namespace.clone(), pod.name.clone())).and_then(|pod| pod.metadata.uid.as_ref());
+        known != Some(&pod.uid) && self.pods_with_worker.lock().contains(&pod.uid)
     }
 
     pub(super) fn is_being_deleted(&self, name: &str) -> bool {
@@ -130,12 +137,21 @@ impl Host {
         let mut names: BTreeSet<String> =
             directories.filter_map(|entry| entry.file_name().into_string().ok()).collect();
         names.remove("lost+found");
+        let previous = self.directories.orphans.lock().clone().unwrap_or_default();
         let world = world.read();
         world.freshness.epoch?;
         for name in world.current_volumes().filter_map(|volume| directory_name(volume)) {
             names.remove(name);
         }
         let mut users = if names.is_empty() { BTreeMap::new() } else { users(&world) };
+        // A removed pod can write to its directory throughout its grace period, so it stays listed.
+        let terminating: Vec<OrphanedPod> =
+            previous.pods.into_iter().filter(|pod| self.directories.is_terminating(pod, &world)).collect();
+        for OrphanedDirectory { name, used_by } in previous.directories {
+            let is_terminating =
+                |user: &String| terminating.iter().any(|pod| *user == format!("{}/{}", pod.namespace, pod.name));
+            users.extend(used_by.filter(is_terminating).map(|user| (name, user)));
+        }
         let unlisted_directories = names.len().saturating_sub(MAX_DIRECTORIES);
         let listed = names.into_iter().take(MAX_DIRECTORIES);
         let directories = listed.map(|name| OrphanedDirectory { used_by: users.remove(&name), name }).collect();
@@ -144,6 +160,6 @@ impl Host {
             let created = metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second());
             Some(OrphanedPod { namespace: key.0.clone(), name: key.1.clone(), uid: metadata.uid.clone()?, created })
         });
-        Some(Orphans { directories, unlisted_directories, pods: pods.collect() })
+        Some(Orphans { directories, unlisted_directories, pods: pods.chain(terminating).collect() })
     }
 }

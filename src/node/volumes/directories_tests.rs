@@ -159,6 +159,23 @@ fn a_directory_without_a_volume_is_reported_with_its_user() {
 }
 
 #[test]
+fn a_removed_orphan_is_reported_until_it_has_terminated() {
+    let fixture = Fixture::new(&[]);
+    fixture.add_user();
+    fixture.world.write().freshness.orphaned_pods.insert(("ns".to_owned(), "p".to_owned()));
+    let directories = &fixture.host.directories;
+    directories.pods_with_worker.lock().insert("u".to_owned());
+    let running = fixture.host.find_orphans(&fixture.world);
+    directories.orphans.lock().clone_from(&running);
+    assert_eq!(fixture.host.find_orphans(&fixture.world), running, "listed once");
+    let without_pod = Fixture::new(&[]);
+    assert_eq!(fixture.host.find_orphans(&without_pod.world), running);
+    directories.pods_with_worker.lock().clear();
+    let orphans = fixture.host.find_orphans(&without_pod.world).unwrap();
+    assert_eq!((orphans.pods.len(), orphans.directories[0].used_by.as_deref()), (0, None));
+}
+
+#[test]
 fn an_order_from_before_a_rollback_is_finished_without_deleting() {
     let fixture = Fixture::new(&[ordered_volume()]);
     fixture.world.write().freshness.void_orders.insert("v".to_owned());
