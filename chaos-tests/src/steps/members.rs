@@ -113,7 +113,15 @@ fn changes(c: &Cluster, figures: &mut Figures) -> Result<()> {
     // A dead master's place is taken by a new host of its name, under a new id.
     let lost = names(&list(c)?, |m| m["role"] == "voter").pop_first().context("no follower")?;
     let old = list(c)?.iter().find(|m| m["name"] == lost.as_str()).and_then(|m| m["id"].as_u64());
+    let second = names(&list(c)?, |m| m["role"] == "voter").pop_last().context("no second follower")?;
+    let live = leader(c)?;
     c.host("kill", &lost)?;
+    // With two of five down, the others have no majority without a third.
+    c.host("kill", &second)?;
+    let refusal = c.host("replace", &live).err().context("a master that the majority needs was replaced")?;
+    ensure!(format!("{refusal:#}").contains("keeps its data"), "{refusal:#}");
+    c.host("start", &second)?;
+    c.masters_ready(&[&second, &live])?;
     let begun = Instant::now();
     c.host("replace", &lost)?;
     figures.add("a dead master was replaced", begun.elapsed());

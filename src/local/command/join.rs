@@ -18,6 +18,8 @@ use serde_json::json;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+/// Long enough for an election.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// What a master joins as.
@@ -203,9 +205,29 @@ pub async fn replace(
     if cluster.of(Role::Master).count() < 2 {
         bail!("host {name} is the only master: there is none that could let another in");
     }
+    await_majority_without(cluster, name).await?;
     gone(cluster, &host).await?;
     cluster.expect(name);
     master(cluster, name, Place::Former, patience, progress).await
+}
+
+/// Fails unless the other masters form a majority. Without one, the data that a replacement erases may be the last way to a quorum.
+async fn await_majority_without(cluster: &LocalCluster, name: &str) -> anyhow::Result<()> {
+    let api = wait::client(cluster).await?;
+    let deadline = Instant::now() + MAJORITY_TIMEOUT;
+    loop {
+        let members = api.read(PATH).await.map(|list| rows(&list)).unwrap_or_default();
+        let voters = || members.iter().filter(|row| row.voter);
+        if voters().filter(|row| row.name != name && row.ready == Some(true)).count() > voters().count() / 2 {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            bail!(
+                "host {name} was not replaced and keeps its data: the other masters have no majority without it; `raftsman up` starts those that are down"
+            );
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
 }
 
 /// Nothing of what the host keeps stays.
