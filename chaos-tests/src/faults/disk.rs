@@ -8,12 +8,15 @@ use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 /// cgroup v1, limits by device: the journal's thread, which writes most, is in the root group.
 const THROTTLE: &str = "/sys/fs/cgroup/blkio/blkio.throttle.write_iops_device";
 /// cgroup v2 has no limits in the root group. A host's own group has: what its process writes and syncs is limited, and so
 /// is, on ext4, what the journal writes in its name.
 const V2: &str = "/sys/fs/cgroup";
+/// The longest that a master takes to exit after its store has failed.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// See the module.
 pub enum What {
@@ -61,6 +64,18 @@ impl Disk {
 
     fn ballast(&self, lab: &Lab) -> PathBuf {
         lab.disks.mount_point(&self.host).join("ballast")
+    }
+
+    /// A master whose disk was full may still be shutting down, and a start would take it for running.
+    fn await_ready_or_exit(&self, lab: &Lab) {
+        let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
+        let is_ready = || {
+            let output = lab.cluster.kubectl_at(&self.host, &["get", "--raw", "/readyz", "--request-timeout=2s"]);
+            output.and_then(|output| output.ok()).is_ok()
+        };
+        while self.host.starts_with('m') && Instant::now() < deadline && lab.pid(&self.host).is_some() && !is_ready() {
+            std::thread::sleep(Duration::from_millis(200));
+        }
     }
 
     /// As an administrator would: end the process, mount the disk anew, start it.
@@ -144,6 +159,7 @@ impl Fault for Disk {
             }
             What::Full => {
                 std::fs::remove_file(self.ballast(lab)).context("ballast")?;
+                self.await_ready_or_exit(lab);
                 // It may have ended: a full disk is reason enough.
                 lab.start(&self.host)
             }
