@@ -15,7 +15,9 @@ pub struct Quorum {
 impl Quorum {
     /// By what masters say of themselves at `/raftsman/v1/status`; the one that knows most says who votes. `None`: nobody does.
     pub fn of(statuses: &[Value]) -> Option<Self> {
-        let newest = statuses.iter().max_by_key(|status| (status["term"].as_u64(), status["committed"].as_u64()))?;
+        // A master that is still joining has a term, but no members yet.
+        let informed = statuses.iter().filter(|status| status["members"].as_array().is_some_and(|all| !all.is_empty()));
+        let newest = informed.max_by_key(|status| (status["term"].as_u64(), status["committed"].as_u64()))?;
         let answering: BTreeSet<u64> = statuses.iter().filter_map(|status| status["member"].as_u64()).collect();
         let members = newest["members"].as_array()?.iter().filter(|member| member["voter"] == true);
         Some(Self::among(members.map(|member| {
@@ -104,5 +106,6 @@ mod tests {
         // The learner answers, and does not vote; a virtual address answers as one of them.
         assert_eq!(Quorum::of(&[old.clone(), new, old]).unwrap(), quorum(&["m1"], &["m2", "m3"]));
         assert_eq!(Quorum::of(&[]), None);
+        assert_eq!(Quorum::of(&[json!({"member": 5, "term": 4, "members": []})]), None);
     }
 }

@@ -207,8 +207,20 @@ pub async fn replace(
     }
     await_majority_without(cluster, name).await?;
     gone(cluster, &host).await?;
+    remove_unfinished_replacement(cluster, name).await?;
     cluster.expect(name);
     master(cluster, name, Place::Former, patience, progress).await
+}
+
+/// Removes the learner that an interrupted replacement has left beside the voter of its name. Its host was just erased.
+async fn remove_unfinished_replacement(cluster: &LocalCluster, name: &str) -> anyhow::Result<()> {
+    let api = wait::client(cluster).await?;
+    let (voters, learners): (Vec<_>, Vec<_>) =
+        rows(&api.read(PATH).await?).into_iter().filter(|row| row.name == name).partition(|row| row.voter);
+    for learner in learners.iter().filter(|_| !voters.is_empty()) {
+        ask(&api, &json!({ "change": "remove", "member": learner.id })).await?;
+    }
+    Ok(())
 }
 
 /// Fails unless the other masters form a majority. Without one, the data that a replacement erases may be the last way to a quorum.
