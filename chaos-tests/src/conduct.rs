@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::faults::{Fault, NothingToHit, build};
 use crate::invariants::{Event, Seen};
-use crate::lab::{Api, Claim, Lab};
+use crate::lab::{Api, Claim, Lab, Part};
 use crate::record::{Record, Span, Touch};
 use crate::schedule::{Schedule, Step, Who, resolve};
 use crate::service;
@@ -195,7 +195,8 @@ fn perform(lab: &Lab, number: usize, step: &Step, context: &Context, stop: &Atom
         }
     };
     let (touch, parts) = (fault.touch(), fault.parts());
-    let hit: BTreeSet<String> = parts.iter().map(|(host, _)| host.clone()).chain(touch.hosts.clone()).collect();
+    let of_hosts = parts.iter().filter(|(_, part)| *part != Part::Replacement);
+    let hit: BTreeSet<String> = of_hosts.map(|(host, _)| host.clone()).chain(touch.hosts.clone()).collect();
     let masters_hit = touch.hosts.iter().filter(|host| masters.contains(host)).count();
     let led = leader.as_ref().is_some_and(|leader| touch.hosts.contains(leader)) && masters_hit < masters.len();
     let (kind, what) = (step.fault.kind(), fault.describe());

@@ -1,6 +1,6 @@
 //! Masters and nodes come and go, and leadership is handed over.
 
-use super::{Fault, NothingToHit};
+use super::Fault;
 use crate::lab::{Lab, Part};
 use crate::record::Touch;
 use anyhow::{Context, Result};
@@ -132,7 +132,10 @@ impl Fault for Replaced {
     }
 
     fn parts(&self) -> BTreeSet<(String, Part)> {
-        Part::of(&[&self.host], &Part::ALL)
+        // One at a time: two lost masters of three are a disaster, which this fault does not stand for.
+        let mut parts = Part::of(&[&self.host], &Part::ALL);
+        parts.insert(("the cluster".to_owned(), Part::Replacement));
+        parts
     }
 
     fn patience(&self) -> Option<Duration> {
@@ -148,11 +151,6 @@ impl Fault for Replaced {
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
-        // Two erased masters of three are a disaster, which this fault does not stand for.
-        let plan = raftsman_local::command::members::read(&lab.cluster.dir())?.context("no cluster")?;
-        if let Some(other) = plan.expected().first() {
-            return Err(NothingToHit(format!("{other} has not joined yet")).into());
-        }
         lab.host("kill", &self.host)?;
         self.lost = true;
         self.replace(lab)

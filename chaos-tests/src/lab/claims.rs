@@ -20,10 +20,12 @@ pub enum Part {
     Clock,
     /// Whom it hears.
     Paths,
+    /// The replacement of any master; of the cluster, not of a host.
+    Replacement,
 }
 
 impl Part {
-    /// All.
+    /// All parts of a host.
     pub const ALL: [Self; 6] = [Self::Process, Self::Link, Self::Disk, Self::Pods, Self::Clock, Self::Paths];
 
     /// These parts of these hosts.
