@@ -168,11 +168,15 @@ async fn udp_flows_move_when_their_endpoint_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pod_cannot_spoof_an_ipv4_source_on_a_host_with_loose_reverse_path_filtering() {
+async fn a_pod_cannot_spoof_an_ipv4_source_on_a_host_without_reverse_path_filtering() {
     let lab = Lab::new(1).await;
     let (server, trusted, pod) = (lab.pod(0, "server").await, lab.pod(0, "trusted").await, lab.pod(0, "pod").await);
-    // Ubuntu's default, which overrides the strict setting of each pod's interface.
-    lab.hosts[0].netns.run(|| std::fs::write("/proc/sys/net/ipv4/conf/all/rp_filter", "2").unwrap());
+    // On an interface without an address the kernel treats loose mode as strict, so only "off" reaches the rule.
+    lab.hosts[0].netns.run(|| {
+        for interface in std::fs::read_dir("/proc/sys/net/ipv4/conf").unwrap() {
+            std::fs::write(interface.unwrap().path().join("rp_filter"), "0").unwrap();
+        }
+    });
     let socket = server.netns.run(|| std::net::UdpSocket::bind("0.0.0.0:8080").unwrap());
     socket.set_read_timeout(Some(std::time::Duration::from_secs(30))).unwrap();
     let (to, sources) = (server.ip, [trusted.ip, pod.ip]);
