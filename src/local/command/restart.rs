@@ -13,7 +13,7 @@ use raftsman_cli::masters::{Place, Restart, restart_all};
 use std::time::{Duration, Instant};
 
 /// Nodes are Ready again by then.
-const PATIENCE: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Does it.
 pub async fn run(cluster: &LocalCluster, options: &RestartOptions) -> anyhow::Result<()> {
@@ -30,10 +30,10 @@ pub async fn run(cluster: &LocalCluster, options: &RestartOptions) -> anyhow::Re
     masters(&cluster, &api, |line| raftsman_cli::outln!("{line}")).await?;
     for host in cluster.of(Role::Node) {
         here.again(host).await?;
-        wait::agent(&cluster, host, &here.namespaces, PATIENCE).await?;
+        wait::agent(&cluster, host, &here.namespaces, READY_TIMEOUT).await?;
         raftsman_cli::outln!("node {} started again", host.name);
     }
-    wait::nodes(&cluster, &api, &here.namespaces, PATIENCE, &Progress::new()).await?;
+    wait::nodes(&cluster, &api, &here.namespaces, READY_TIMEOUT, &Progress::new()).await?;
     let seconds = begun.elapsed().as_secs_f64();
     raftsman_cli::outln!("all hosts of cluster {:?} run again and are ready ({seconds:.1} s)", cluster.name);
     Ok(())

@@ -28,7 +28,7 @@ pub(super) struct Space {
 }
 
 impl Space {
-    /// The bytes that may be written with room left for a snapshot and a rewrite of the state.
+    /// The bytes that may be written while leaving disk space for a snapshot and a rewrite of the state.
     pub(super) fn allowance(&self) -> u64 {
         let needed = self.unflushed.min(self.data) + self.data + SLACK_SEGMENTS * self.limits.segment();
         self.free.saturating_sub(needed) / WRITE_AMPLIFICATION

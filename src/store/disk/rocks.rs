@@ -132,7 +132,7 @@ impl Engine for Database {
     }
 }
 
-/// Writes each record once. A snapshot keeps the old files meanwhile, so a second pass would need room for two more copies.
+/// Writes each record once. A snapshot keeps the old files meanwhile, so a second pass would need space for two more copies.
 fn defragment(db: &DB) -> io::Result<()> {
     let flushed = || db.property_int_value("rocksdb.num-files-at-level0").map_err(broken);
     let is_due = |files: Option<u64>| files.is_some_and(|files| files >= u64::from(FLUSHED.unsigned_abs()));
