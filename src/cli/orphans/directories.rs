@@ -85,6 +85,11 @@ pub(super) async fn adopt(options: &AdoptOptions) -> anyhow::Result<()> {
         "Claim {namespace}/{claim_name} has directory {} as volume {name}, with reclaim policy Retain.",
         source.directory
     );
+    if let Some(pod) = &directory.used_by {
+        eprintln!(
+            "Warning: pod {pod:?} still uses the directory. Start no pod on the claim until `raftsman orphans list` no longer shows it."
+        );
+    }
     Ok(())
 }
 

@@ -149,6 +149,7 @@ pub async fn remove(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()
     let host = members::host(cluster, name)?.clone();
     let api = wait::client(cluster).await?;
     if host.role == Role::Master {
+        remove_unfinished_replacement(cluster, name).await?;
         let answer = api.read(PATH).await?;
         if let Some(row) = rows(&answer).into_iter().find(|row| row.name == name) {
             ask(&api, &json!({ "change": "remove", "member": row.id })).await?;
@@ -212,7 +213,7 @@ pub async fn replace(
     master(cluster, name, Place::Former, patience, progress).await
 }
 
-/// Removes the learner that an interrupted replacement has left beside the voter of its name. Its host was just erased.
+/// Removes the learner that an interrupted replacement has left beside the voter of its name.
 async fn remove_unfinished_replacement(cluster: &LocalCluster, name: &str) -> anyhow::Result<()> {
     let api = wait::client(cluster).await?;
     let (voters, learners): (Vec<_>, Vec<_>) =
