@@ -128,7 +128,9 @@ fn verbs(c: &Cluster, first: usize, kind: &str, rest: &Value) -> Result<()> {
     ensure!(at(&["get", &word, name, "-owide"])?.contains(name), "get -owide");
     let yaml = at(&["get", &word, name, "-oyaml"])?;
     ensure!(yaml.contains("resourceVersion") && yaml.contains("by: apply"), "get -oyaml: {yaml}");
-    ensure!(at(&["get", &word, "-A"])?.contains(name), "get -A");
+    // Only the wide table of Events has a NAME column.
+    let all = at(&["get", &word, "-A", "-owide"])?;
+    ensure!(all.split_whitespace().any(|cell| cell == name), "get -A: {all}");
 
     let watched = "-ojsonpath={.type} {.object.metadata.annotations.by} {.object.metadata.labels.tier}{\"\\n\"}";
     let context = c.context(next());
